@@ -299,8 +299,8 @@ async fn verify_local(archive: &LocalArchive, live: Option<&LiveCluster>) -> Res
                 && !report.damaged.iter().any(|file| fault.contains(&file.name))
         });
 
-        if report.floor > 0 {
-            let floor = report.floor;
+        if report.removed_upto > 0 {
+            let floor = report.removed_upto;
             result.notes.push(format!(
                 "rows up to log index {floor} were removed on purpose (by retention, or after \
                  they were archived)"

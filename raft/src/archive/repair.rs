@@ -138,9 +138,9 @@ impl OutboxRepair {
     }
 }
 
-/// The parts of the holes that lie above log index `floor`.
-pub(super) fn holes_above(floor: u64, holes: &[(u64, u64)]) -> Vec<(u64, u64)> {
-    let parts = holes.iter().map(|(after, upto)| (floor.max(*after), *upto));
+/// The parts of the holes that lie above log index `index`.
+pub(super) fn holes_above(index: u64, holes: &[(u64, u64)]) -> Vec<(u64, u64)> {
+    let parts = holes.iter().map(|(after, upto)| (index.max(*after), *upto));
     parts.filter(|(after, upto)| after < upto).collect()
 }
 

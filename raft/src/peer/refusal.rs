@@ -222,12 +222,15 @@ impl Refusal {
 fn describe_loss(last: Option<LogPosition>, term: u64, behind: Behind) -> String {
     let describe_entry =
         |position: LogPosition| format!("entry {} of term {}", position.index, position.term);
-    match behind.floor.filter(|floor| last < Some(*floor)) {
-        Some(floor) => {
+    match behind
+        .min_position
+        .filter(|min_position| last < Some(*min_position))
+    {
+        Some(min_position) => {
             let end = last.map_or_else(|| "no entry".to_owned(), describe_entry);
             format!(
                 "it acknowledged {}, but its log ends with {end}",
-                describe_entry(floor)
+                describe_entry(min_position)
             )
         }
         None => format!(

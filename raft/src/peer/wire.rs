@@ -183,7 +183,8 @@ pub enum RejoinResponse {
     Behind {
         /// The newest position that this node knows it to have acknowledged; its log must reach
         /// this.
-        floor: Option<LogPosition>,
+        #[serde(rename = "floor")]
+        min_position: Option<LogPosition>,
         /// The term that its vote must have.
         term: u64,
         /// The same as text, with the remedy.

@@ -58,7 +58,7 @@ impl Greeter {
                 // Spawned, so that the refusal does not wait for the extra call.
                 tokio::spawn(self.clone().report_rollback_if_confirmed(
                     (node, member),
-                    minimum.floor,
+                    minimum.min_position,
                     reason.clone(),
                 ));
             } else {
@@ -66,7 +66,7 @@ impl Greeter {
             }
 
             return Ok(RejoinResponse::Behind {
-                floor: minimum.floor,
+                min_position: minimum.min_position,
                 term: minimum.term,
                 reason,
             });
@@ -118,7 +118,7 @@ impl Greeter {
     async fn report_rollback_if_confirmed(
         self,
         (node, member): (u64, Member),
-        floor: Option<LogPosition>,
+        min_position: Option<LogPosition>,
         reason: String,
     ) {
         let is_behind = match self
@@ -127,7 +127,7 @@ impl Greeter {
             .call((node, &member), wire::LOG_STATUS, &(), HELLO_TIMEOUT)
             .await
         {
-            Ok(LogStatusReply { last, .. }) => last < floor,
+            Ok(LogStatusReply { last, .. }) => last < min_position,
             // A node that was rolled back exits, which closes the connection. A timeout only means
             // that the peer is slow.
             Err(CallError::Channel {

@@ -301,7 +301,7 @@ impl Rejoiner {
                 Answer::Silent(reason)
             }
             Ok(RejoinResponse::Behind {
-                floor,
+                min_position,
                 term,
                 reason,
             }) => {
@@ -313,7 +313,7 @@ impl Rejoiner {
                 let voted_for = stored_vote.leader_id();
                 let vote = (voted_for.term, voted_for.node_id);
 
-                let required = Behind { floor, term };
+                let required = Behind { min_position, term };
                 let answer = required.judge(node, request_term, last, vote, reason.clone());
                 if matches!(answer, Answer::Expelled) {
                     self.peers.links.stop_as_expelled(node, &reason);

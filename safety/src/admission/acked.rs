@@ -71,7 +71,7 @@ impl Acked {
     /// acknowledged.
     pub fn behind(&self, recorded: Option<LogPosition>, term: u64) -> Behind {
         Behind {
-            floor: self.committed.max(recorded).max(self.matched(term)),
+            min_position: self.committed.max(recorded).max(self.matched(term)),
             term: self.term,
         }
     }
@@ -81,7 +81,7 @@ impl Acked {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Behind {
     /// The position that the peer's log must reach.
-    pub floor: Option<LogPosition>,
+    pub min_position: Option<LogPosition>,
     /// The lowest term that the peer's vote may have.
     pub term: u64,
 }
@@ -89,7 +89,7 @@ pub struct Behind {
 impl Behind {
     /// Whether a disk at this position and term is below the minimum.
     pub fn is_rolled_back(&self, last: Option<LogPosition>, term: u64) -> bool {
-        last < self.floor || term < self.term
+        last < self.min_position || term < self.term
     }
 
     /// Evaluates the claim of `peer` that this node's disk is below this minimum.
@@ -115,8 +115,8 @@ impl Behind {
         // Two nodes can lead in one term, one after the other. The second may have legitimately
         // truncated what this node acknowledged to the first.
         let was_acknowledged_to_peer = self
-            .floor
-            .is_some_and(|floor| (floor.term, floor.node) == (term, peer));
+            .min_position
+            .is_some_and(|min_position| (min_position.term, min_position.node) == (term, peer));
         if was_acknowledged_to_peer && candidate > peer {
             return Answer::Silent(reason);
         }
@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(
             acked.behind(None, 0),
             Behind {
-                floor: None,
+                min_position: None,
                 term: 0
             }
         );
@@ -178,7 +178,7 @@ mod tests {
         acked.record_ack(3, at(3, 20), at(4, 25));
         assert_eq!(acked.committed, None);
         // A vote of term 4: what followed term 3 may have been truncated.
-        assert_eq!(acked.behind(None, 4).floor, None);
+        assert_eq!(acked.behind(None, 4).min_position, None);
     }
 
     #[test]
@@ -226,7 +226,7 @@ mod tests {
 
         acked.record_ack(5, at(5, 25), at(5, 25));
         assert_eq!(
-            acked.behind(at(3, 20), 5).floor,
+            acked.behind(at(3, 20), 5).min_position,
             at(5, 25),
             "the higher one"
         );
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn a_node_stops_only_if_no_other_leader_can_have_truncated_its_log() {
         let claim = Behind {
-            floor: at(3, 20),
+            min_position: at(3, 20),
             term: 3,
         };
         let judge = |peer, last, vote| claim.judge(peer, 3, last, vote, String::new());

@@ -24,7 +24,7 @@ impl Outbox {
         let rows: BTreeMap<u64, Vec<u8>> = rows.into_iter().collect();
         let gaps = {
             let catalog = self.catalog();
-            let from = after.max(catalog.floor());
+            let from = after.max(catalog.removed_upto());
             let coverage = self.coverage(&catalog)?;
             coverage.gaps(from, upto.min(open_range_after(&coverage)))
         };
@@ -68,7 +68,7 @@ impl Outbox {
             peer_rows.iter().map(|(index, row)| (*index, row)).collect();
 
         let catalog = self.catalog();
-        let mut after = after.max(catalog.floor());
+        let mut after = after.max(catalog.removed_upto());
         while after < upto {
             let mut page = Page::new(after, upto, COMPARE_BATCH_ROWS);
             self.fill_page(&catalog, &mut page)?;

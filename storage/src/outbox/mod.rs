@@ -139,7 +139,10 @@ impl Outbox {
         match open_range_after(&coverage) {
             // Nothing is known yet: the state machine has not started.
             u64::MAX => Ok(Vec::new()),
-            since => Ok(coverage.gaps(catalog.floor(), since).as_slice().to_vec()),
+            since => Ok(coverage
+                .gaps(catalog.removed_upto(), since)
+                .as_slice()
+                .to_vec()),
         }
     }
 
@@ -163,7 +166,7 @@ impl Outbox {
     #[must_use]
     pub fn faults(&self) -> Vec<SegmentFault> {
         let catalog = self.catalog();
-        let floor = catalog.floor();
+        let removed_upto = catalog.removed_upto();
         let mut faults = catalog.all_faults();
 
         let row_fault = |index: &u64, reason: &str| SegmentFault {
@@ -187,7 +190,7 @@ impl Outbox {
 
         // Damage no longer matters in rows that the archive has confirmed or that retention has
         // removed.
-        faults.retain(|fault| fault.upto == 0 || fault.upto > floor);
+        faults.retain(|fault| fault.upto == 0 || fault.upto > removed_upto);
         faults
     }
 
@@ -269,18 +272,18 @@ impl Outbox {
     /// purged.
     pub fn oldest_after(&self, after: u64) -> Result<Option<(u64, u64)>, OutboxError> {
         let catalog = self.catalog();
-        let floor = catalog.floor().max(after);
+        let start = catalog.removed_upto().max(after);
         if let Some(first) = catalog
             .segments
             .iter()
-            .find(|segment| segment.info.upto > floor)
-            && first.info.after >= floor
+            .find(|segment| segment.info.upto > start)
+            && first.info.after >= start
             && first.info.entries > 0
         {
             return Ok(Some((first.first_index_of_block(0), first.info.oldest_ms)));
         }
 
-        let mut page = Page::new(floor, u64::MAX, 1);
+        let mut page = Page::new(start, u64::MAX, 1);
         self.fill_page(&catalog, &mut page)?;
         let Some((index, row)) = page.finish()?.pop() else {
             return Ok(None);

@@ -78,7 +78,7 @@ impl Catalog {
     }
 
     /// Everything up to and including this log index was removed on purpose.
-    pub(crate) fn floor(&self) -> u64 {
+    pub(crate) fn removed_upto(&self) -> u64 {
         self.base.map_or(0, |base| base.index)
     }
 

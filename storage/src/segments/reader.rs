@@ -90,7 +90,7 @@ impl SegmentReader {
     pub fn holes(&self) -> Ranges {
         self.catalog
             .coverage()
-            .gaps(self.catalog.floor(), self.end())
+            .gaps(self.catalog.removed_upto(), self.end())
     }
 
     fn read_page(&mut self, after: u64) -> Result<Vec<Row>, SegmentError> {

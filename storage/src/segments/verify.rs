@@ -46,7 +46,8 @@ pub struct SegmentsReport {
     /// Log index of the last.
     pub last: Option<u64>,
     /// Everything up to this log index was removed on purpose.
-    pub floor: u64,
+    #[serde(rename = "floor")]
+    pub removed_upto: u64,
     /// The chain there, if anything was removed.
     #[serde(skip)]
     pub base: Option<ArchiveCursor>,
@@ -103,7 +104,7 @@ pub(crate) fn verify_on(
         rows: 0,
         first: None,
         last: None,
-        floor: catalog.floor(),
+        removed_upto: catalog.removed_upto(),
         base: catalog.base,
         holes: Ranges::default(),
         mark: base
@@ -136,7 +137,9 @@ pub(crate) fn verify_on(
         .map(|info| info.upto)
         .chain(report.damaged.iter().map(|fault| fault.upto))
         .max();
-    report.holes = catalog.coverage().gaps(report.floor, end.unwrap_or(0));
+    report.holes = catalog
+        .coverage()
+        .gaps(report.removed_upto, end.unwrap_or(0));
 
     Ok(report)
 }

@@ -240,7 +240,7 @@ fn the_messages_of_a_rejoin_keep_their_bytes() {
     );
 
     let behind = RejoinResponse::Behind {
-        floor: Some(position(7)),
+        min_position: Some(position(7)),
         term: 5,
         reason: "r".into(),
     };

@@ -65,7 +65,10 @@ fn the_first_segment_begins_behind_the_mark() {
 
     let report = bench.verify();
     assert!(report.is_complete(), "{report:?}");
-    assert_eq!((report.floor, report.mark), (20, chain(begin(), 1..=30)));
+    assert_eq!(
+        (report.removed_upto, report.mark),
+        (20, chain(begin(), 1..=30))
+    );
 }
 
 #[test]
@@ -133,7 +136,10 @@ fn retention_by_age_keeps_what_is_young_and_the_chain() {
     );
     let report = bench.verify();
     assert!(report.is_complete(), "{report:?}");
-    assert_eq!((report.floor, report.mark), (40, chain(begin(), 1..=80)));
+    assert_eq!(
+        (report.removed_upto, report.mark),
+        (40, chain(begin(), 1..=80))
+    );
 
     bench.spill(100);
     assert_eq!(bench.outbox.retain(age(0), far_ahead).unwrap(), 2);
