@@ -96,14 +96,14 @@ impl Dispatcher {
     }
 
     /// The order in which to ask the nodes.
-    pub(super) fn order(&self, class: Class) -> Vec<usize> {
+    pub(super) fn ranked(&self, class: Class) -> Vec<usize> {
         let is_usable = |node| self.nodes.is_usable(node);
         let ranking = self.ranking.lock();
         if class.is_urgent() {
-            return ranking.order(is_usable, Instant::now());
+            return ranking.ranked(is_usable, Instant::now());
         }
         let load = |node: usize| self.bulk_loads[node].load(Ordering::Relaxed);
-        ranking.spread_order(is_usable, load, Instant::now())
+        ranking.ranked_for_bulk(is_usable, load, Instant::now())
     }
 
     pub(super) fn has_distant_node(&self) -> bool {
@@ -265,7 +265,7 @@ impl Transport for Dispatch<'_> {
     type Answer = Response;
 
     fn routes(&self) -> Vec<Route> {
-        let order = self.dispatcher.order(self.class);
+        let order = self.dispatcher.ranked(self.class);
         order.into_iter().map(|node| self.route(node)).collect()
     }
 

@@ -44,7 +44,7 @@ impl Exporter {
             move || health.borrow().nodes.check_any_up(),
             move || {
                 let dispatcher = dispatcher.borrow();
-                telemetry::update_gauges(&dispatcher.nodes, dispatcher.order(Class::Votes)[0]);
+                telemetry::update_gauges(&dispatcher.nodes, dispatcher.ranked(Class::Votes)[0]);
                 String::new()
             },
         );

@@ -109,7 +109,7 @@ impl KeyManager {
         let mut reasons = BTreeMap::new();
 
         for round in 1..=ROUNDS {
-            for node in nodes.order() {
+            for node in nodes.ranked() {
                 let is_last_round = round == ROUNDS;
                 let reason = match self
                     .probe(nodes.host_and_port(node), &credential, is_last_round)

@@ -154,7 +154,7 @@ impl Nodes {
     }
 
     /// The order of the list, with nodes that are down last.
-    pub(crate) fn order(&self) -> Vec<usize> {
+    pub(crate) fn ranked(&self) -> Vec<usize> {
         let mut order = Vec::from_iter(0..self.len());
         order.sort_by_key(|node| self.is_down(*node));
         order
@@ -199,10 +199,10 @@ mod tests {
     fn the_absent_are_last_but_never_left_out() {
         let nodes = nodes(&["https://a:1", "https://b:1", "https://c:1"]).unwrap();
         assert!(nodes.set_down(1, true) && !nodes.set_down(1, true));
-        assert_eq!(nodes.order(), [0, 2, 1]);
+        assert_eq!(nodes.ranked(), [0, 2, 1]);
 
         assert!(nodes.set_down(2, true) && nodes.set_down(0, true));
-        assert_eq!(nodes.order(), [0, 1, 2]);
+        assert_eq!(nodes.ranked(), [0, 1, 2]);
     }
 
     #[test]

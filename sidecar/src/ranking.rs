@@ -58,7 +58,7 @@ impl Ranking {
     /// All nodes, the best first. They are compared by whether they are usable, have no recent
     /// failure, and are ready, and then by their round trips. A tie for the first place goes to the
     /// leader, which saves a hop, and then to the order of the list.
-    pub(crate) fn order(&self, is_usable: impl Fn(usize) -> bool, now: Instant) -> Vec<usize> {
+    pub(crate) fn ranked(&self, is_usable: impl Fn(usize) -> bool, now: Instant) -> Vec<usize> {
         let rank = |(node, stats): (usize, &NodeStats)| {
             let health = (!is_usable(node), stats.recent_failure(now), !stats.is_ready);
             (health, stats.round_trip(), !stats.is_leader, node)
@@ -78,13 +78,13 @@ impl Ranking {
 
     /// The order for bulk work, which any node can do alone. It begins with the least loaded of the healthy
     /// nodes that are near the first.
-    pub(crate) fn spread_order(
+    pub(crate) fn ranked_for_bulk(
         &self,
         is_usable: impl Fn(usize) -> bool,
         load: impl Fn(usize) -> usize,
         now: Instant,
     ) -> Vec<usize> {
-        let mut order = self.order(&is_usable, now);
+        let mut order = self.ranked(&is_usable, now);
         let round_trip_max = self.round_trip(order[0]) + self.tie_margin * NEAR_MARGINS;
         let shares_work = |node: &usize| {
             let stats = &self.nodes[*node];
@@ -161,7 +161,7 @@ mod tests {
     }
 
     fn order(ranking: &Ranking, now: Instant) -> Vec<usize> {
-        ranking.order(|_| true, now)
+        ranking.ranked(|_| true, now)
     }
 
     #[test]
@@ -180,7 +180,7 @@ mod tests {
     fn a_node_that_is_down_or_not_ready_comes_last_however_near() {
         let mut ranking = at_distances([1, 15, 150]);
         ranking.record_role(1, false, false);
-        assert_eq!(ranking.order(|node| node != 0, Instant::now()), [2, 1, 0]);
+        assert_eq!(ranking.ranked(|node| node != 0, Instant::now()), [2, 1, 0]);
     }
 
     #[test]
@@ -215,7 +215,7 @@ mod tests {
         let spread = |ranking: &Ranking, requests: usize| {
             let mut loads = [0; 3];
             for _ in 0..requests {
-                let order = ranking.spread_order(|_| true, |node| loads[node], now);
+                let order = ranking.ranked_for_bulk(|_| true, |node| loads[node], now);
                 loads[order[0]] += 1;
             }
             loads

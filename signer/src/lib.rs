@@ -45,7 +45,7 @@ pub use import::protection::{Import, Objection, Objections, Protection, Screenin
 pub use import::result::{ImportResult, ImportStatus};
 pub use keys::view::{KeyView, KeyholderView, SealerSummary};
 pub use keys::wiring::NodeKeys;
-pub use resume::{HoldOrder, ResumePlan, ResumeRequest};
+pub use resume::{HoldAction, ResumePlan, ResumeRequest};
 pub use sign::NotSigned;
 pub use signer::{Signer, SourceKeys};
 pub use threshold::{HOLDER_DEADLINE, HolderSettings, HoldersError, NO_WHOLE_KEYS, WRONG_PARTIALS};

@@ -30,12 +30,12 @@ pub struct ResumeRequest {
     pub allow_future: bool,
     /// Whether `justified_epoch` may be below a source that the cluster has signed.
     pub allow_lower_source: bool,
-    pub holds: HoldOrder,
+    pub holds: HoldAction,
 }
 
 /// What becomes of held keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HoldOrder {
+pub enum HoldAction {
     /// Nothing.
     Keep,
     /// The other signer is stopped, so blocked keys are watched anew.
@@ -47,7 +47,7 @@ pub enum HoldOrder {
 /// A request that has passed all checks. The public fields only describe it.
 pub struct ResumePlan {
     correction: Option<Proposal<u64>>,
-    holds: HoldOrder,
+    holds: HoldAction,
     /// The highest floor that may remain; `None` if the floors stay as they are.
     pub max_floor: Option<Floor>,
     /// The time until that floor has passed.
@@ -66,8 +66,8 @@ impl Signer {
         // First, so that a restored cluster holds its keys.
         self.turn_protection_on().await?;
 
-        let has_hold_work = request.holds == HoldOrder::Override
-            || (request.holds == HoldOrder::Unblock
+        let has_hold_work = request.holds == HoldAction::Override
+            || (request.holds == HoldAction::Unblock
                 && self.cluster.read(State::blocked_key_count) > 0);
         match self.plan_correction(&request).await? {
             Ok(plan) => Ok(plan),
@@ -154,9 +154,9 @@ impl Signer {
         // Only a cluster with held keys is sure to have the rules for these changes.
         let has_holds = self.cluster.read(|state| !state.held_keys().is_empty());
         match plan.holds {
-            HoldOrder::Unblock if has_holds => self.change_holds(HoldChange::Unblock).await?,
-            HoldOrder::Override if has_holds => self.change_holds(HoldChange::Override).await?,
-            HoldOrder::Keep | HoldOrder::Unblock | HoldOrder::Override => {}
+            HoldAction::Unblock if has_holds => self.change_holds(HoldChange::Unblock).await?,
+            HoldAction::Override if has_holds => self.change_holds(HoldChange::Override).await?,
+            HoldAction::Keep | HoldAction::Unblock | HoldAction::Override => {}
         }
         Ok(raised)
     }
@@ -176,7 +176,7 @@ impl Signer {
         let cluster = &self.cluster;
         if cluster.read(State::awaits_first_resume) {
             let is_covered =
-                request.holds == HoldOrder::Override || cluster.read(State::is_protected);
+                request.holds == HoldAction::Override || cluster.read(State::is_protected);
             let listeners = if is_covered {
                 Listeners::Ignore
             } else {

@@ -8,7 +8,7 @@ use crate::json::Json;
 use axum::extract::Request;
 use consigner_rules::Epoch;
 use consigner_rules::command::Floor;
-use consigner_signer::{HoldOrder, ResumeRequest};
+use consigner_signer::{HoldAction, ResumeRequest};
 use consigner_status::{HoldsStatus, ResumeAt};
 use consigner_wire::{Number, Resume, ResumeFloor, Resumed};
 use std::time::Duration;
@@ -28,12 +28,12 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
 
     let signer = &admin.app.signer;
     let holds = if options.no_other_signer {
-        HoldOrder::Override
+        HoldAction::Override
     } else if resume_at.is_some() || options.justified_epoch.is_some() {
         // Whoever ends a pause or corrects a floor has said nothing about another signer.
-        HoldOrder::Keep
+        HoldAction::Keep
     } else {
-        HoldOrder::Unblock
+        HoldAction::Unblock
     };
     let request = ResumeRequest {
         at: resume_at,
@@ -81,7 +81,7 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     }))
 }
 
-fn describe_intent(max_floor: Option<Floor>, order: HoldOrder, holds: &HoldsStatus) -> String {
+fn describe_intent(max_floor: Option<Floor>, action: HoldAction, holds: &HoldsStatus) -> String {
     let floor = max_floor.map(|floor| {
         format!(
             "from epoch {} on: floor slot {}, source {}, target {}",
@@ -91,16 +91,18 @@ fn describe_intent(max_floor: Option<Floor>, order: HoldOrder, holds: &HoldsStat
             floor.target
         )
     });
-    let holds = match order {
-        HoldOrder::Override => Some("no other signer: held keys start without evidence".to_owned()),
-        HoldOrder::Unblock if holds.blocked > 0 && !holds.is_on => Some(format!(
+    let holds = match action {
+        HoldAction::Override => {
+            Some("no other signer: held keys start without evidence".to_owned())
+        }
+        HoldAction::Unblock if holds.blocked > 0 && !holds.is_on => Some(format!(
             "{} blocked keys start without evidence",
             holds.blocked
         )),
-        HoldOrder::Unblock if holds.blocked > 0 => {
+        HoldAction::Unblock if holds.blocked > 0 => {
             Some(format!("{} blocked keys are watched anew", holds.blocked))
         }
-        HoldOrder::Unblock | HoldOrder::Keep => None,
+        HoldAction::Unblock | HoldAction::Keep => None,
     };
     let parts: Vec<String> = floor.into_iter().chain(holds).collect();
     parts.join("; ")

@@ -5,7 +5,7 @@ use consigner_base::error::Result;
 use consigner_base::time::{Ticker, now_ms};
 use consigner_raft::Cluster;
 use consigner_rules::timeline::stand_in::{StuckFloor, stuck_floor};
-use consigner_signer::{HoldOrder, ResumeRequest, Signer};
+use consigner_signer::{HoldAction, ResumeRequest, Signer};
 use consigner_status::ResumeAt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ async fn resume(signer: &Signer, audit: &Auditor, stuck: StuckFloor) -> Result<(
         justified_epoch: (stuck == StuckFloor::YoungChain).then_some(0),
         allow_future: false,
         allow_lower_source: false,
-        holds: HoldOrder::Keep,
+        holds: HoldAction::Keep,
     };
     let plan = signer.plan_resume(request).await?;
     // The plan would also end a pause that began while it was made.

@@ -138,7 +138,7 @@ impl OutboxRepair {
     }
 }
 
-/// The parts of the holes that lie above log index `index`.
+/// The parts of the holes that lie above this log index.
 pub(super) fn holes_above(index: u64, holes: &[(u64, u64)]) -> Vec<(u64, u64)> {
     let parts = holes.iter().map(|(after, upto)| (index.max(*after), *upto));
     parts.filter(|(after, upto)| after < upto).collect()

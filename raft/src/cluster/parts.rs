@@ -28,9 +28,9 @@ use crate::peer::relay::TunnelLender;
 use crate::proposals::Proposals;
 use crate::proposals::authorize::Authorizer;
 use crate::proposals::barrier::Barriers;
-use crate::proposals::order::Orderer;
 use crate::proposals::propose::Proposer;
 use crate::proposals::screen::Screener;
+use crate::proposals::sequencer::Sequencer;
 use crate::rejoin::Rejoin;
 use crate::rejoin::greet::Greeter;
 use crate::rejoin::handshake::Rejoiner;
@@ -71,7 +71,7 @@ pub struct Components {
 /// public only so that it can be built here.
 pub struct Parts {
     pub barriers: Barriers,
-    pub orderer: Orderer,
+    pub sequencer: Sequencer,
     pub authorizer: Authorizer,
     pub readiness: Readiness,
     pub reporter: StatusReporter,
@@ -135,7 +135,7 @@ impl Parts {
             network: Arc::clone(network),
             barriers: barriers.clone(),
         };
-        let orderer = Orderer {
+        let sequencer = Sequencer {
             local: Arc::clone(local),
             consensus: consensus.clone(),
             proposals: Arc::clone(proposals),
@@ -150,7 +150,7 @@ impl Parts {
             liveness: Arc::clone(liveness),
             disk: Arc::clone(disk),
             screener,
-            orderer: orderer.clone(),
+            sequencer: sequencer.clone(),
         };
 
         // Readiness and status.
@@ -388,7 +388,7 @@ impl Parts {
 
         Self {
             barriers,
-            orderer,
+            sequencer,
             authorizer,
             readiness,
             reporter,

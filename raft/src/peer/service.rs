@@ -241,7 +241,7 @@ impl PeerService {
                         &self
                             .cluster
                             .parts
-                            .orderer
+                            .sequencer
                             .authorize_forwarded(decode_request(&body)?, headers)
                             .await,
                     ),
@@ -319,7 +319,7 @@ impl PeerService {
                 encode_response(&reply)
             }
             wire::TEST_DISK if from.is_member => {
-                let has_room = !parts.orderer.disk.is_stopped();
+                let has_room = !parts.sequencer.disk.is_stopped();
                 let lease = cluster.liveness.lease.length();
                 encode_response(&(has_room && test_disk(&cluster.consensus, lease).await))
             }

@@ -7,9 +7,9 @@ use crate::peer::Peers;
 use crate::peer::wire::{self, Failure};
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
 use crate::proposals::batcher::name_bytes_max;
-use crate::proposals::order::Orderer;
 use crate::proposals::permit::SignPermit;
 use crate::proposals::screen::{Progress, Screened, Screener};
+use crate::proposals::sequencer::Sequencer;
 use crate::proposals::{Proposals, trace};
 use crate::types::{Leadership, Logged};
 use consigner_base::trace::{Kind, Span};
@@ -61,7 +61,7 @@ pub struct Authorizer {
     pub liveness: Arc<Liveness>,
     pub disk: Arc<DiskGuard>,
     pub screener: Screener,
-    pub orderer: Orderer,
+    pub sequencer: Sequencer,
 }
 
 impl Authorizer {
@@ -167,9 +167,9 @@ impl Authorizer {
         routing: Routing,
         remaining: Duration,
     ) -> Result<Result<wire::Authorized, Failure>, AuthorizeError> {
-        if self.orderer.accepts_intents() {
+        if self.sequencer.accepts_intents() {
             let record = Span::child("record", Kind::Internal)
-                .around(self.orderer.submit(intents), trace::record_attempt);
+                .around(self.sequencer.submit(intents), trace::record_attempt);
             let response = tokio::time::timeout(remaining, record).await;
             return Ok(response.unwrap_or(Err(Failure::Unknown)));
         }

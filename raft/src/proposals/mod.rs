@@ -6,11 +6,11 @@ pub mod barrier;
 pub mod batcher;
 mod entry_time;
 pub mod forward;
-pub mod order;
 pub mod permit;
 pub mod propose;
 pub mod rules_version;
 pub mod screen;
+pub mod sequencer;
 pub mod single_flight;
 pub mod trace;
 

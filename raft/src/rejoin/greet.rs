@@ -8,7 +8,7 @@ use crate::peer::refusal::Refusal;
 use crate::peer::wire::{self, Hello, LogStatusReply, RejoinResponse, Welcome};
 use crate::rejoin::Rejoin;
 use crate::rejoin::handshake::{HELLO_TIMEOUT, SERVING_BOOT_TIMEOUT};
-use crate::rejoin::incarnations::{BootOrder, BootRefusal};
+use crate::rejoin::incarnations::{BootRecency, BootRefusal};
 use consigner_base::time::now_ms;
 use consigner_net::ChannelError;
 use consigner_status::Member;
@@ -33,7 +33,7 @@ impl Greeter {
         };
 
         self.rejoin.guard.record_hello(node, hello.last);
-        let boot_order =
+        let boot_recency =
             self.rejoin
                 .incarnations
                 .compare_boot(node, &from.boot, &member.incarnation)?;
@@ -54,7 +54,7 @@ impl Greeter {
                 behind: minimum,
             }
             .to_string();
-            if boot_order == BootOrder::Same && hello.term >= minimum.term {
+            if boot_recency == BootRecency::Same && hello.term >= minimum.term {
                 // Spawned, so that the refusal does not wait for the extra call.
                 tokio::spawn(self.clone().report_rollback_if_confirmed(
                     (node, member),
@@ -72,7 +72,7 @@ impl Greeter {
             });
         }
 
-        if boot_order == BootOrder::Same {
+        if boot_recency == BootRecency::Same {
             return Ok(RejoinResponse::Welcome(self.welcome()));
         }
 

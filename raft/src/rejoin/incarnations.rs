@@ -15,7 +15,7 @@ pub struct PeerIncarnations {
 
 /// How an acceptable boot compares with the known boot of its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BootOrder {
+pub enum BootRecency {
     /// Nothing was known of the node.
     First,
     /// It is the admitted boot.
@@ -146,7 +146,7 @@ impl PeerIncarnations {
         node: u64,
         claimed: &Boot,
         admitted_disk: &str,
-    ) -> Result<BootOrder, BootRefusal> {
+    ) -> Result<BootRecency, BootRefusal> {
         let known = self.known.read();
         compare_with_known_boot(node, claimed, admitted_disk, known.get(&node))
     }
@@ -159,9 +159,9 @@ impl PeerIncarnations {
         admitted_disk: &str,
     ) -> Result<(), BootRefusal> {
         match self.compare_boot(node, claimed, admitted_disk)? {
-            BootOrder::Same => Ok(()),
-            BootOrder::First => self.admit_boot(node, claimed, admitted_disk),
-            BootOrder::Newer => Err(BootRefusal::NotLetIn {
+            BootRecency::Same => Ok(()),
+            BootRecency::First => self.admit_boot(node, claimed, admitted_disk),
+            BootRecency::Newer => Err(BootRefusal::NotLetIn {
                 node,
                 claimed: claimed.counter,
             }),
@@ -221,7 +221,7 @@ pub fn compare_with_known_boot(
     claimed: &Boot,
     admitted_disk: &str,
     known: Option<&Boot>,
-) -> Result<BootOrder, BootRefusal> {
+) -> Result<BootRecency, BootRefusal> {
     let wiped_error = |known: String| BootRefusal::Wiped {
         node,
         claimed: claimed.incarnation_hex(),
@@ -233,7 +233,7 @@ pub fn compare_with_known_boot(
     }
 
     let Some(known) = known else {
-        return Ok(BootOrder::First);
+        return Ok(BootRecency::First);
     };
 
     if known.incarnation != claimed.incarnation {
@@ -242,7 +242,7 @@ pub fn compare_with_known_boot(
         return if admitted_disk.is_empty() {
             Err(wiped_error(known.incarnation_hex()))
         } else {
-            Ok(BootOrder::First)
+            Ok(BootRecency::First)
         };
     }
 
@@ -255,11 +255,11 @@ pub fn compare_with_known_boot(
     }
 
     if claimed.counter > known.counter {
-        return Ok(BootOrder::Newer);
+        return Ok(BootRecency::Newer);
     }
 
     if claimed.nonce == known.nonce {
-        Ok(BootOrder::Same)
+        Ok(BootRecency::Same)
     } else {
         Err(BootRefusal::Copied {
             node,

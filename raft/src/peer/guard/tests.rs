@@ -2,7 +2,7 @@ use super::*;
 use crate::consensus::raft_types::{Entry, Proposal, StoredMembership, Vote};
 use crate::consensus::state_machine::AppliedMeta;
 use crate::peer::overlap;
-use crate::rejoin::incarnations::{BootOrder, BootRefusal};
+use crate::rejoin::incarnations::{BootRecency, BootRefusal};
 use bytes::Bytes;
 use consigner_rules::command::{ClusterIdentity, Floor};
 use consigner_rules::primitives::ClusterId;
@@ -403,7 +403,7 @@ fn the_membership_says_which_disk_counts() {
     incarnations.check_admitted(2, &here, &admitted).unwrap();
     assert_eq!(
         incarnations.compare_boot(2, &here, &admitted).unwrap(),
-        BootOrder::Same
+        BootRecency::Same
     );
     assert!(matches!(
         incarnations.check_admitted(2, &there, &admitted),
@@ -428,7 +428,7 @@ fn of_two_copies_that_start_together_one_is_let_in() {
             incarnations.compare_boot(2, &one, "").unwrap(),
             incarnations.compare_boot(2, &other, "").unwrap()
         ),
-        (BootOrder::Newer, BootOrder::Newer)
+        (BootRecency::Newer, BootRecency::Newer)
     );
 
     incarnations.admit_boot(2, &one, "").unwrap();
@@ -452,12 +452,12 @@ fn what_others_know_is_learned_where_it_is_newer() {
         .unwrap();
     assert_eq!(
         incarnations.compare_boot(2, &boot(2, 5, 1), "").unwrap(),
-        BootOrder::Same,
+        BootRecency::Same,
         "older news"
     );
     assert_eq!(
         incarnations.compare_boot(3, &boot(3, 1, 1), "").unwrap(),
-        BootOrder::Same
+        BootRecency::Same
     );
 
     incarnations
@@ -465,7 +465,7 @@ fn what_others_know_is_learned_where_it_is_newer() {
         .unwrap();
     assert_eq!(
         incarnations.compare_boot(2, &boot(2, 5, 1), "").unwrap(),
-        BootOrder::Same,
+        BootRecency::Same,
         "a copy and another disk are no news"
     );
 

@@ -10,7 +10,7 @@ use crate::election::messages::{Input, Now, PreVote};
 use crate::peer::network::CALL_TIMEOUT_MIN;
 use crate::peer::wire::{self, Hello, Pong, Voted};
 use crate::rejoin::handshake::HELLO_TIMEOUT;
-use crate::rejoin::incarnations::{self, BootOrder, BootRefusal, is_rolled_back};
+use crate::rejoin::incarnations::{self, BootRecency, BootRefusal, is_rolled_back};
 use consigner_rules::{SignIntent, Verdict};
 use consigner_safety::witness::Report;
 use consigner_storage::{Boot, LogPosition};
@@ -149,9 +149,9 @@ impl Node {
 
         match incarnations::compare_with_known_boot(node, &boot, ADMITTED, known.as_ref())? {
             _ if matches!(question, Question::Hello(_)) => {}
-            BootOrder::First => *known = Some(boot),
-            BootOrder::Same => {}
-            BootOrder::Newer => {
+            BootRecency::First => *known = Some(boot),
+            BootRecency::Same => {}
+            BootRecency::Newer => {
                 return Err(BootRefusal::NotLetIn {
                     node,
                     claimed: boot.counter,

@@ -6,7 +6,7 @@ use crate::clock::Instant;
 use crate::peer::latency::batch_hold_time;
 use crate::peer::wire::Pong;
 use crate::proposals::batcher::{Agreed, Batch, Batcher, Queue, Replies, answer_each};
-use crate::proposals::order::order;
+use crate::proposals::sequencer::commit_intents;
 use crate::types::Logged;
 use consigner_rules::{Command, CommandBatch, Outcome, Ruling, SignIntent, Verdict};
 use consigner_safety::proposal::Delay;
@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// An intent that waits for its verdict.
-struct Order {
+struct PendingIntent {
     outcome: LocalBoxFuture<'static, Agreed>,
     forwarded: Option<Rc<Call>>,
 }
@@ -35,7 +35,7 @@ struct Proposed {
 pub struct Signing {
     batcher: Rc<Batcher>,
     queue: Queue,
-    orders: Vec<Order>,
+    pending: Vec<PendingIntent>,
     proposed: Vec<Proposed>,
     /// A renewal that waits until an index is applied: that index, the leader, and from when it
     /// counts.
@@ -48,7 +48,7 @@ impl Signing {
         Self {
             batcher: Rc::new(batcher),
             queue,
-            orders: Vec::new(),
+            pending: Vec::new(),
             proposed: Vec::new(),
             renewal: None,
         }
@@ -56,7 +56,7 @@ impl Signing {
 
     /// The leader has changed: no outcome is known.
     pub fn give_up(&mut self) {
-        self.orders.clear();
+        self.pending.clear();
         self.proposed.clear();
     }
 }
@@ -69,9 +69,9 @@ impl Node {
                 Rc::clone(&self.lease),
                 self.id,
             );
-            let outcome =
-                async move { order(&batcher, &lease, me, vec![*intent]).await }.boxed_local();
-            self.poll(Order { outcome, forwarded });
+            let outcome = async move { commit_intents(&batcher, &lease, me, vec![*intent]).await }
+                .boxed_local();
+            self.poll(PendingIntent { outcome, forwarded });
             self.propose();
         } else if let Some(leader) = self
             .disk
@@ -84,9 +84,9 @@ impl Node {
         }
     }
 
-    fn poll(&mut self, mut order: Order) {
-        let Some(outcome) = order.outcome.as_mut().now_or_never() else {
-            return self.signing.orders.push(order);
+    fn poll(&mut self, mut waiting: PendingIntent) {
+        let Some(outcome) = waiting.outcome.as_mut().now_or_never() else {
+            return self.signing.pending.push(waiting);
         };
         let Ok(Some(Outcome::Judged(verdict))) = outcome.map(|mut agreed| agreed.answer.pop())
         else {
@@ -94,7 +94,7 @@ impl Node {
         };
 
         let verdict = Box::new(verdict);
-        match order.forwarded {
+        match waiting.forwarded {
             Some(call) => self.reply(call, Reply::Verdict(verdict)),
             None => self.release(verdict),
         }
@@ -169,9 +169,9 @@ impl Node {
         }
 
         if self.leads {
-            std::mem::take(&mut self.signing.orders)
+            std::mem::take(&mut self.signing.pending)
                 .into_iter()
-                .for_each(|order| self.poll(order));
+                .for_each(|waiting| self.poll(waiting));
             self.propose();
         }
 

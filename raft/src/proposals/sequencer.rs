@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// Puts intents into the log while this node leads.
 #[derive(Clone)]
-pub struct Orderer {
+pub struct Sequencer {
     pub local: Arc<LocalNode>,
     pub consensus: Consensus,
     pub proposals: Arc<Proposals>,
@@ -30,7 +30,7 @@ pub struct Orderer {
     pub disk: Arc<DiskGuard>,
 }
 
-impl Orderer {
+impl Sequencer {
     /// Submits intents to the local batcher as one entry. Only useful on the leader.
     pub(super) async fn submit(
         &self,
@@ -41,7 +41,7 @@ impl Orderer {
         }
 
         let submitted_at = clock::Instant::now();
-        let Logged { index, answer } = order(
+        let Logged { index, answer } = commit_intents(
             &self.proposals.batcher,
             &self.liveness.lease,
             self.consensus.node_id,
@@ -138,7 +138,12 @@ fn split_into_runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
 
 /// Commits intents on the leader, whose node id is `me`. A commit renews the lease, but a live
 /// lease is never a substitute for a commit.
-pub async fn order(batcher: &Batcher, lease: &Lease, me: u64, intents: Vec<SignIntent>) -> Agreed {
+pub async fn commit_intents(
+    batcher: &Batcher,
+    lease: &Lease,
+    me: u64,
+    intents: Vec<SignIntent>,
+) -> Agreed {
     let submitted_at = clock::Instant::now();
     let agreed = batcher
         .submit(intents.into_iter().map(Command::Sign).collect())
