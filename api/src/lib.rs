@@ -16,7 +16,7 @@ mod archive;
 pub mod audit;
 mod cached;
 #[cfg(doctest)]
-mod door;
+mod compile_fail;
 mod duty;
 mod endpoints;
 mod error;

@@ -37,7 +37,7 @@ use crate::rejoin::handshake::Rejoiner;
 use crate::rejoin::positions::PositionRecorder;
 use crate::rejoin::watch_voters::VoterWatch;
 use crate::restore::fence::Fence;
-use crate::restore::lookout::Lookout;
+use crate::restore::predecessor_probe::PredecessorProbe;
 use crate::restore::resume_check::ResumeCheck;
 use crate::same_network::SameNetwork;
 use crate::same_network::compare::NetworkWatch;
@@ -99,7 +99,7 @@ pub struct Parts {
     pub fetcher: RowFetcher,
     pub outbox_keeper: OutboxKeeper,
     pub fence: Fence,
-    pub lookout: Lookout,
+    pub predecessor_probe: PredecessorProbe,
     pub resume_check: ResumeCheck,
 }
 
@@ -370,7 +370,7 @@ impl Parts {
             tasks: Arc::clone(tasks),
             started_ms: consigner_base::time::now_ms(),
         };
-        let lookout = Lookout {
+        let predecessor_probe = PredecessorProbe {
             local: Arc::clone(local),
             consensus: consensus.clone(),
             peers: Arc::clone(peers),
@@ -383,7 +383,7 @@ impl Parts {
         let resume_check = ResumeCheck {
             peers: Arc::clone(peers),
             reporter: reporter.clone(),
-            lookout: lookout.clone(),
+            predecessor_probe: predecessor_probe.clone(),
         };
 
         Self {
@@ -416,7 +416,7 @@ impl Parts {
             fetcher,
             outbox_keeper,
             fence,
-            lookout,
+            predecessor_probe,
             resume_check,
         }
     }

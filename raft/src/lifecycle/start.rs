@@ -268,8 +268,10 @@ impl Cluster {
             .spawn("membership", finish_joint_changes(parts.changer.clone()));
         self.tasks
             .spawn("fence", parts.fence.clone().obey_successor());
-        self.tasks
-            .spawn("lookout", parts.lookout.clone().watch_old_members());
+        self.tasks.spawn(
+            "lookout",
+            parts.predecessor_probe.clone().watch_old_members(),
+        );
         self.tasks.spawn("metrics", publish_metrics(self.clone()));
         self.tasks.spawn("raft watch", watch_raft(self.clone()));
         self.tasks

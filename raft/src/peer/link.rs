@@ -8,10 +8,10 @@ use crate::peer::error::CallError;
 use crate::peer::headers::{LocalIdentity, header_value, sender_boot, sender_id};
 use crate::peer::latency::{Latencies, Work};
 use crate::peer::moved::Moved;
+use crate::peer::other_clusters::OtherClusters;
 use crate::peer::probe::Probes;
 use crate::peer::refusal::is_expulsion;
 use crate::peer::sequence::Calls;
-use crate::peer::strangers::Strangers;
 use crate::peer::tunnel::Tunnels;
 use crate::peer::{compression, wire};
 use crate::rejoin::guard::RejoinGuard;
@@ -63,7 +63,7 @@ pub struct Links {
     /// Link quality.
     pub probes: Probes,
     /// Nodes of other clusters that have called or answered.
-    pub strangers: Strangers,
+    pub other_clusters: OtherClusters,
     /// The members whose last answers accepted compressed calls.
     decompressing: Mutex<BTreeSet<u64>>,
     /// Number of the next call.
@@ -92,7 +92,7 @@ impl Links {
         let on_fatal = Arc::clone(on_fatal);
         Arc::new_cyclic(|myself| Self {
             decompressing: Mutex::default(),
-            strangers: Strangers::new(me.cluster_id),
+            other_clusters: OtherClusters::new(me.cluster_id),
             me,
             incarnations,
             rejoin_guard,
@@ -318,7 +318,7 @@ impl Links {
 
         let (answer, _server) =
             response.map_err(|source| CallError::Channel { node: to.0, source })?;
-        self.strangers.record_answer(&to.1.peer_addr, &answer);
+        self.other_clusters.record_answer(&to.1.peer_addr, &answer);
         match sender_boot(answer.headers()) {
             Some(boot) if answer.status() == StatusCode::OK => Ok(boot),
             Some(_) | None => Err(CallError::refused(to.0, &answer)),

@@ -10,6 +10,7 @@ pub mod latency;
 pub mod link;
 pub mod moved;
 pub mod network;
+pub mod other_clusters;
 pub mod overlap;
 pub mod presence;
 pub mod probe;
@@ -18,7 +19,6 @@ pub mod refusal;
 pub mod relay;
 pub mod sequence;
 pub mod service;
-pub mod strangers;
 pub mod tunnel;
 pub mod wire;
 

@@ -136,10 +136,10 @@ impl PeerService {
                     own_headers().collect()
                 };
                 if let Refusal::OtherCluster { theirs, .. } = &refusal {
-                    self.record_stranger(theirs, &parts);
-                    let lookout = &self.cluster.parts.lookout;
-                    headers.extend(lookout.notice());
-                    headers.push(lookout.signs_header());
+                    self.record_other_cluster(theirs, &parts);
+                    let predecessor_probe = &self.cluster.parts.predecessor_probe;
+                    headers.extend(predecessor_probe.notice());
+                    headers.push(predecessor_probe.signs_header());
                 }
                 (Err(self.handle_refusal(&name, refusal)), headers)
             }
@@ -173,13 +173,13 @@ impl PeerService {
         response
     }
 
-    fn record_stranger(&self, cluster: &str, call: &http::request::Parts) {
+    fn record_other_cluster(&self, cluster: &str, call: &http::request::Parts) {
         if let Ok(cluster) = cluster.parse()
             && let Some(peer) = call.extensions.get::<Peer>()
         {
             let host = peer.addr.ip().to_canonical().to_string();
-            let strangers = &self.cluster.peers.links.strangers;
-            strangers.record_call(cluster, &host, &call.headers);
+            let other_clusters = &self.cluster.peers.links.other_clusters;
+            other_clusters.record_call(cluster, &host, &call.headers);
         }
     }
 
@@ -375,7 +375,7 @@ impl PeerService {
                     .await,
             ),
             wire::SERVING_BOOT => encode_response(&()),
-            wire::RESTORED => match parts.lookout.own_record().await {
+            wire::RESTORED => match parts.predecessor_probe.own_record().await {
                 Ok(restored) => Ok(codec::encode_named(&restored).into()),
                 Err(error) => Err(ErrorResponse(
                     StatusCode::INTERNAL_SERVER_ERROR,

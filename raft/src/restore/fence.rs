@@ -3,7 +3,7 @@
 use crate::consensus::{Consensus, raft_types};
 use crate::disk::storage::OpenStorage;
 use crate::peer::Peers;
-use crate::peer::strangers::Received;
+use crate::peer::other_clusters::Received;
 use crate::rejoin::Rejoin;
 use crate::tasks::Tasks;
 use consigner_base::time::now_ms;
@@ -32,7 +32,7 @@ impl Fence {
     /// Runs until it is cancelled, or has stopped this node.
     pub async fn obey_successor(self) {
         loop {
-            let notices = self.peers.links.strangers.next_notices().await;
+            let notices = self.peers.links.other_clusters.next_notices().await;
             let fence = self.clone();
             let stopped = tokio::task::spawn_blocking(move || {
                 let binding = notices.iter().find(|it| fence.must_yield(it));
@@ -50,7 +50,7 @@ impl Fence {
         let members = self.consensus.other_members();
         let timeline = self.consensus.read(|state| state.timeline().clone());
         let recipient = Recipient {
-            descent: &self.peers.links.strangers.descent(),
+            descent: &self.peers.links.other_clusters.descent(),
             now_ms: now_ms(),
             started_ms: self.started_ms,
             has_gap_rule: timeline.rules().is_some(),

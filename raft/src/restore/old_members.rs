@@ -3,7 +3,7 @@
 
 use crate::peer::headers::header_value;
 use crate::peer::link::channel_to;
-use crate::peer::strangers::refusing_cluster;
+use crate::peer::other_clusters::refusing_cluster;
 use crate::peer::wire;
 use bytes::Bytes;
 use consigner_base::error::{Error, one_line};
@@ -125,7 +125,7 @@ async fn probe_old_member(
         Err(error) => return ProbeResult::Unresolved(format!("{description}: {error}")),
     }
 
-    match call_stranger(peer_addr, new_cluster, &[], tls).await {
+    match call_as_other_cluster(peer_addr, new_cluster, &[], tls).await {
         Ok(answer) => match refusing_cluster(&answer) {
             Some(other) if other == *cluster => ProbeResult::OldCluster(description),
             Some(_) => ProbeResult::ThirdCluster(description),
@@ -139,7 +139,7 @@ async fn probe_old_member(
 }
 
 /// Calls an address in the name of `cluster`. A node of another cluster names that in its refusal.
-pub(super) async fn call_stranger(
+pub(super) async fn call_as_other_cluster(
     address: &str,
     cluster: ClusterId,
     further_headers: &[(HeaderName, HeaderValue)],

@@ -56,7 +56,7 @@ impl StatusReporter {
             time: Some(time_status(&self.local, &self.consensus)),
             holds: holds_status(&self.local, &self.consensus),
             is_in_contact: Some(self.keeps_up()),
-            other_signers: self.peers.links.strangers.other_signers(),
+            other_signers: self.peers.links.other_clusters.other_signers(),
             ..self.measurements()
         };
         if let Some(holder) = &mut description.holder {

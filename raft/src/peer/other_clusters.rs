@@ -41,7 +41,7 @@ struct Meeting {
     notice: Option<Notice>,
 }
 
-pub struct Strangers {
+pub struct OtherClusters {
     descent: Mutex<Descent>,
     meetings: Mutex<BTreeMap<(ClusterId, u64), Meeting>>,
     /// When each old address has last turned this node away, and whether it still listens.
@@ -49,7 +49,7 @@ pub struct Strangers {
     has_notices: Notify,
 }
 
-impl Strangers {
+impl OtherClusters {
     pub fn new(cluster: ClusterId) -> Self {
         Self {
             descent: Mutex::new(Descent::of_formed(cluster)),

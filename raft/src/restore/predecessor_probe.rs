@@ -5,10 +5,10 @@ use crate::consensus::Consensus;
 use crate::disk::storage::OpenStorage;
 use crate::local::LocalNode;
 use crate::peer::headers::sender_id;
-use crate::peer::strangers::{notice_header, refusing_cluster};
+use crate::peer::other_clusters::{notice_header, refusing_cluster};
 use crate::peer::{Peers, wire};
 use crate::proposals::propose::Proposer;
-use crate::restore::old_members::{PROBE_TIMEOUT, call_stranger, is_anybody_at};
+use crate::restore::old_members::{PROBE_TIMEOUT, call_as_other_cluster, is_anybody_at};
 use crate::status::readiness::Readiness;
 use consigner_base::backoff::Backoff;
 use consigner_base::dial;
@@ -44,7 +44,7 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
-pub struct Lookout {
+pub struct PredecessorProbe {
     pub local: Arc<LocalNode>,
     pub consensus: Consensus,
     pub peers: Arc<Peers>,
@@ -58,7 +58,7 @@ pub struct Lookout {
 /// What each node of another cluster has said of itself, by cluster and node id.
 type Answers = BTreeMap<(ClusterId, u64), Answer>;
 
-impl Lookout {
+impl PredecessorProbe {
     /// Runs until it is cancelled, if this cluster was restored.
     pub async fn watch_old_members(self) {
         let Some(mut record) = self.await_record().await else {
@@ -90,7 +90,7 @@ impl Lookout {
         let since_ms = record.resumed_ms.unwrap_or(record.newest_ms);
         loop {
             let is_urgent = now_ms().saturating_sub(since_ms) < LOOK_OFTEN_FOR_MS
-                || !self.peers.links.strangers.other_signers().is_empty();
+                || !self.peers.links.other_clusters.other_signers().is_empty();
             let interval = if is_urgent {
                 LOOK_EVERY
             } else {
@@ -151,7 +151,7 @@ impl Lookout {
         let may_fence = !self.consensus.read(can_pause) || self.encounters.lock().may_fence();
         Some(notice_header(&Notice {
             resumed_ms: *self.resumed_ms.get()?,
-            descent: self.peers.links.strangers.descent(),
+            descent: self.peers.links.other_clusters.descent(),
             is_signing: may_fence && self.own_answer() != Answer::Idle,
         }))
     }
@@ -198,14 +198,14 @@ impl Lookout {
         let links = &self.peers.links;
         let cluster = links.me().cluster_id;
         let headers = Vec::from_iter(self.notice().into_iter().chain([links.me().node_header()]));
-        let mut answer = call_stranger(address, cluster, &headers, links.tls()).await;
+        let mut answer = call_as_other_cluster(address, cluster, &headers, links.tls()).await;
 
         // Operators revoke the certificates of lost hosts. Such a node must still hear of its
         // successor, but its own notice does not count, nor does its word alone pause this cluster.
         if let Err(ChannelError::Tls { .. }) = answer
             && let Some(tls) = self.tls_without_revocations().await
         {
-            answer = call_stranger(address, cluster, &headers, &tls).await;
+            answer = call_as_other_cluster(address, cluster, &headers, &tls).await;
             if let Ok(answer) = &mut answer {
                 let headers = answer.headers_mut();
                 headers.remove(wire::HEADER_SUCCESSOR);
@@ -218,7 +218,7 @@ impl Lookout {
         let is_resumed = self.resumed_ms.get().is_some();
         match answer {
             Ok(answer) => {
-                links.strangers.record_answer(address, &answer);
+                links.other_clusters.record_answer(address, &answer);
                 let node = (refusing_cluster(&answer)?, sender_id(answer.headers())?);
                 return Some((node, read_answer(answer.headers())));
             }
@@ -227,9 +227,9 @@ impl Lookout {
                     && source.kind() != io::ErrorKind::TimedOut
                     && is_anybody_at(address).await =>
             {
-                links.strangers.record_listener(old_cluster, address);
+                links.other_clusters.record_listener(old_cluster, address);
             }
-            Err(_) => links.strangers.record_silence(address),
+            Err(_) => links.other_clusters.record_silence(address),
         }
         None
     }
@@ -316,7 +316,7 @@ impl Lookout {
     /// Lets this node recognise the clusters that have its keys.
     pub fn adopt(&self, record: &Restored) {
         let links = &self.peers.links;
-        links.strangers.set_descent(Descent {
+        links.other_clusters.set_descent(Descent {
             cluster: links.me().cluster_id,
             predecessors: record.predecessors().clusters,
             restored_ms: record.newest_ms,
