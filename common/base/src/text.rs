@@ -2,6 +2,7 @@
 //! PowerShell write it.
 
 use crate::format::BinaryFormat;
+use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use std::fmt;
 use std::fs::File;
 use std::io;
@@ -57,10 +58,45 @@ pub fn read_open(file: &File, bytes_max: u64) -> io::Result<Text> {
 /// Decodes UTF-8 or UTF-16, keeping line endings. Other encodings fail, since the code page cannot
 /// be detected.
 pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
-    decode_unicode(bytes).map_err(|error| NotText {
-        format: BinaryFormat::detect(bytes),
-        ..error
-    })
+    // UTF-16 without a byte-order mark shows by the zero bytes in its first characters. A backup
+    // whose passphrase was saved that way opens only if the file is decoded.
+    let encoding = match bytes {
+        [0xff, 0xfe, ..] | [1..=0xff, 0, _, 0, ..] => UTF_16LE,
+        [0xfe, 0xff, ..] | [0, 1..=0xff, 0, _, ..] => UTF_16BE,
+        _ => UTF_8,
+    };
+    let (mut text, result) = decode_valid_prefix(encoding, bytes);
+
+    // UTF-32 and binary files may decode without an error, but then the text contains NUL.
+    let nul = text.find('\0');
+    if nul.is_some() || result != DecoderResult::InputEmpty {
+        return Err(NotText {
+            line: text[..nul.unwrap_or(text.len())].split('\n').count(),
+            format: BinaryFormat::detect(bytes),
+        });
+    }
+
+    // Strip every leading byte-order mark: a tool that does not recognize one keeps it as text and
+    // adds another.
+    let bom_bytes = text.len() - text.trim_start_matches(BYTE_ORDER_MARK).len();
+    text.drain(..bom_bytes);
+    Ok(text)
+}
+
+/// Decodes Windows-1252, in which every byte is a character.
+#[must_use]
+pub fn decode_windows_1252(bytes: &[u8]) -> Text {
+    decode_valid_prefix(WINDOWS_1252, bytes).0
+}
+
+fn decode_valid_prefix(encoding: &'static Encoding, bytes: &[u8]) -> (Text, DecoderResult) {
+    // `Encoding::decode` grows its string, which leaves unwiped copies behind. A decoder only fills
+    // the capacity that it is given.
+    let mut decoder = encoding.new_decoder_without_bom_handling();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = Zeroizing::new(String::with_capacity(capacity.unwrap_or_default()));
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
+    (text, result)
 }
 
 /// The ASCII characters of UTF-8 or UTF-16 text that may be damaged or cut off: enough to search it
@@ -75,55 +111,6 @@ pub fn ascii_of(bytes: &[u8]) -> Text {
             .map(|byte| char::from(*byte)),
     );
     text
-}
-
-fn decode_unicode(bytes: &[u8]) -> Result<Text, NotText> {
-    let mut text = match bytes {
-        // Without a byte-order mark, detect UTF-16 by the zero bytes in its first characters.
-        [0xff, 0xfe, ..] | [1..=0xff, 0, _, 0, ..] => from_utf16(bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, 1..=0xff, 0, _, ..] => from_utf16(bytes, u16::from_be_bytes)?,
-        _ => from_utf8(bytes)?,
-    };
-
-    // Zero bytes indicate UTF-32 or a binary file.
-    if let Some(zero) = text.find('\0') {
-        return Err(not_text(&text.as_bytes()[..zero]));
-    }
-
-    // Strip every leading byte-order mark: a tool that does not recognize one keeps it as text and
-    // adds another.
-    let bom_bytes = text.len() - text.trim_start_matches(BYTE_ORDER_MARK).len();
-    text.drain(..bom_bytes);
-    Ok(text)
-}
-
-fn from_utf8(bytes: &[u8]) -> Result<Text, NotText> {
-    let text =
-        std::str::from_utf8(bytes).map_err(|error| not_text(&bytes[..error.valid_up_to()]))?;
-    Ok(Zeroizing::new(text.to_owned()))
-}
-
-fn from_utf16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> Result<Text, NotText> {
-    let (pairs, trailing_byte) = bytes.as_chunks::<2>();
-    // Allocate the maximum size, because reallocation leaves unwiped copies behind.
-    let mut text = Zeroizing::new(String::with_capacity(pairs.len() * 3));
-    for character in char::decode_utf16(pairs.iter().copied().map(to_code_unit)) {
-        let character = character.map_err(|_| not_text(text.as_bytes()))?;
-        text.push(character);
-    }
-
-    if trailing_byte.is_empty() {
-        Ok(text)
-    } else {
-        Err(not_text(text.as_bytes()))
-    }
-}
-
-fn not_text(valid_prefix: &[u8]) -> NotText {
-    NotText {
-        line: valid_prefix.split(|byte| *byte == b'\n').count(),
-        format: None,
-    }
 }
 
 #[cfg(test)]
@@ -150,6 +137,13 @@ mod tests {
         }
 
         assert_eq!(*decode(b"").unwrap(), "");
+    }
+
+    #[test]
+    fn every_byte_is_a_character_of_windows_1252() {
+        let all: Vec<u8> = (0..=255).collect();
+        assert_eq!(decode_windows_1252(&all).chars().count(), 256);
+        assert_eq!(*decode_windows_1252(b"\x80\x81\x9f\xfc"), "€\u{81}Ÿü");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Passwords normalised as in EIP-2335, with the variants that editors and older tools produce.
 
 use crate::secret_file::{SecretFile, SecretVariant, Variants, first_line};
-use consigner_base::text::NotText;
+use consigner_base::text::{NotText, decode_windows_1252};
 use std::fmt;
 use std::sync::Arc;
 use unicode_normalization::UnicodeNormalization;
@@ -10,9 +10,6 @@ use zeroize::Zeroizing;
 
 /// The largest factor by which NFKD expands UTF-8, from Unicode Technical Report 36.
 const NFKD_GROWTH_MAX: usize = 11;
-
-/// Windows-1252 from 0x80 to 0x9f; all other bytes equal their Unicode code points.
-const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
 /// A password with its variants: one for plain ASCII, and never more than seven. Encryption uses
 /// the first variant. Clones share the same memory, which is erased when the last clone is dropped.
@@ -44,7 +41,7 @@ impl Password {
             (Ok(text), _) | (Err(_), Ok(text)) => Ok(Self::with_variants(text, file_bytes, lines)),
             (Err(reason), Err(_)) if file_bytes.contains(&0) => Err(reason),
             (Err(_), Err(_)) => Ok(Self::with_variants(
-                &from_windows_1252(file_bytes),
+                &decode_windows_1252(file_bytes),
                 file_bytes,
                 lines,
             )),
@@ -120,17 +117,6 @@ fn without_control_codes(
     // Allocated up front: growing the string would leave copies behind.
     let mut text = Zeroizing::new(String::with_capacity(source.len() * NFKD_GROWTH_MAX));
     text.extend(characters.filter(|character| !character.is_control()));
-    text
-}
-
-fn from_windows_1252(bytes: &[u8]) -> Zeroizing<String> {
-    let special = |byte: u8| WINDOWS_1252.chars().nth(byte.checked_sub(0x80)?.into());
-    let mut text = Zeroizing::new(String::with_capacity(bytes.len() * 3));
-    text.extend(
-        bytes
-            .iter()
-            .map(|byte| special(*byte).unwrap_or(char::from(*byte))),
-    );
     text
 }
 
