@@ -1,16 +1,15 @@
-//! Reads certificates, private keys and revocation lists from PEM. Nothing is silently skipped, and
-//! errors give the line.
+//! Reads certificates, private keys and revocation lists from PEM. A certificate or list that cannot
+//! be read is an error, because skipping it would change who is let in.
 
 mod der;
 mod public_key;
-mod scan;
 
 pub use public_key::PublicKey;
 
-use crate::file;
+use crate::{file, text};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use rustls_pki_types::pem::{self, PemObject, SectionKind};
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-use scan::{CERTIFICATES, KEYS, LISTS, PKCS7, ScanError, Section, Sections, TRUSTED};
 use std::io;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -18,7 +17,13 @@ use zeroize::Zeroizing;
 /// Maximum size of a PEM file. A list of 2^16 revoked certificates takes about 3 MiB.
 pub const FILE_BYTES_MAX: u64 = 16 << 20;
 
-const IS_PKCS7: &str = "this is PKCS#7: convert it (openssl pkcs7 -print_certs)";
+const BEGIN: &str = "-----BEGIN ";
+const END: &str = "-----END ";
+
+const CUT_OFF: &str = "a section is cut off before its END line: copy it again from its source";
+const DAMAGED: &str = "a section is damaged: copy it again from its source";
+const NO_BEGIN_LINE: &str = "a section does not start with a line of its own such as \
+     -----BEGIN CERTIFICATE-----: mend that line, or put # before every line of the section";
 
 /// An unusable PEM file. The message names the file and quotes nothing from it except labels.
 #[derive(Debug, thiserror::Error)]
@@ -36,34 +41,22 @@ pub enum PemError {
         holds: Option<String>,
     },
     /// The file, or a part of it, is binary.
-    #[error("{} is DER, not PEM: convert it ({how}){}", path.display(), binary_line_suffix(*line))]
-    Der {
-        path: PathBuf,
-        /// The line where the binary part starts, from 1.
-        line: usize,
-        /// The command that converts it.
-        how: &'static str,
-    },
+    #[error(
+        "{} is DER, not PEM: convert it (openssl x509, pkey or crl with -inform DER, or openssl \
+         pkcs12 -nodes)",
+        path.display()
+    )]
+    Der { path: PathBuf },
     /// The private key has a password.
     #[error("the private key in {} is encrypted: decrypt it first (openssl pkey)", path.display())]
     Encrypted { path: PathBuf },
     /// A section is damaged, or is of a kind that would be silently skipped.
-    #[error("{} is not valid PEM: line {line}: {reason}", path.display())]
+    #[error("{} is not valid PEM: {reason}", path.display())]
     Malformed {
         path: PathBuf,
-        /// Line number, from 1.
-        line: usize,
         /// What is wrong, and what to do.
         reason: String,
     },
-}
-
-fn binary_line_suffix(line: usize) -> String {
-    if line > 1 {
-        format!("; the binary part begins in line {line}")
-    } else {
-        String::new()
-    }
 }
 
 /// Reads the certificates of a chain or CA bundle, in order. Fails if there is none, or if one
@@ -77,7 +70,7 @@ pub fn certificates_in(
     path: &Path,
     bytes: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    decode_sections(path, bytes, CERTIFICATES, "certificate")
+    public_items(path, bytes, "certificate")
 }
 
 /// The certificates of a file in the strict form of RFC 7468. OpenSSL rejects some files that this
@@ -109,7 +102,7 @@ pub fn revocation_lists_in(
     path: &Path,
     bytes: &[u8],
 ) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
-    decode_sections(path, bytes, LISTS, "revocation list")
+    public_items(path, bytes, "revocation list")
 }
 
 /// Reads the first private key of a file: unencrypted PKCS#8, PKCS#1 or SEC1. The returned key is
@@ -122,34 +115,36 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
 /// Like [`private_key`], for bytes already read or a string from another file; `path` is used in
 /// errors.
 pub fn private_key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
-    let sections = Sections::scan(bytes, KEYS);
-    let Some(section) = sections
-        .found
-        .iter()
-        .find(|section| KEYS.contains(&section.label.as_str()))
-    else {
-        let is_encrypted = sections
-            .found
-            .iter()
-            .any(|section| section.label == "ENCRYPTED PRIVATE KEY");
-        return Err(match sections.fault {
-            _ if is_encrypted => PemError::Encrypted { path: path.into() },
-            Some(fault) => malformed_error(path, fault),
-            None => missing_error(path, bytes, &sections, "private key"),
-        });
-    };
+    // rustls-pki-types does not wipe its copy of a section, so keys are decoded here. Both buffers
+    // get their full size at once, because growing would leave unwiped copies behind.
+    let text = text::ascii_of(bytes);
+    let mut lines = lines(&text);
+    let algorithm =
+        lines.find_map(|line| line.strip_prefix(BEGIN)?.strip_suffix("PRIVATE KEY-----"));
+    let mut body = Zeroizing::new(String::with_capacity(text.len()));
+    body.extend(lines.take_while(|line| !line.starts_with(END)));
 
-    // The RFC 1421 header of OpenSSL's legacy encrypted keys.
-    if section.body.starts_with(b"Proc-Type:4,ENCRYPTED") {
+    // OpenSSL's older format marks an encrypted key with a header in place of a label.
+    if algorithm == Some("ENCRYPTED ") || body.starts_with("Proc-Type:") {
         return Err(PemError::Encrypted { path: path.into() });
     }
+    let into_key: fn(Vec<u8>) -> PrivateKeyDer<'static> = match algorithm {
+        Some("") => |der| PrivateKeyDer::Pkcs8(der.into()),
+        Some("RSA ") => |der| PrivateKeyDer::Pkcs1(der.into()),
+        Some("EC ") => |der| PrivateKeyDer::Sec1(der.into()),
+        None if labels(&text).any(|label| label.ends_with("PRIVATE KEY")) => {
+            return Err(malformed_error(path, NO_BEGIN_LINE));
+        }
+        _ => return Err(missing_error(path, bytes, "private key")),
+    };
 
-    let der = decode_der(section).map_err(|fault| malformed_error(path, fault))?;
-    Ok(match section.label.as_str() {
-        "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(der.into()),
-        "EC PRIVATE KEY" => PrivateKeyDer::Sec1(der.into()),
-        _ => PrivateKeyDer::Pkcs8(der.into()),
-    })
+    let mut decoded = Zeroizing::new(Vec::with_capacity(body.len() + 3));
+    let (_, padding) = BASE64_STANDARD
+        .decode_vec(&*body, &mut decoded)
+        .ok()
+        .and_then(|()| der::sequence(&decoded))
+        .ok_or_else(|| malformed_error(path, DAMAGED))?;
+    Ok(into_key(decoded[..decoded.len() - padding.len()].to_vec()))
 }
 
 fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, PemError> {
@@ -159,109 +154,149 @@ fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, PemError> {
     })
 }
 
-fn decode_sections<T: From<Vec<u8>>>(
+/// All certificates, or all revocation lists.
+fn public_items<T: PemObject>(
     path: &Path,
     bytes: &[u8],
-    labels: &[&str],
     what: &'static str,
 ) -> Result<Vec<T>, PemError> {
-    if let Some(offset) = der::find_signed(bytes) {
-        return Err(der_error(path, bytes, offset));
+    // A binary list that was appended to a PEM file would pass for a comment.
+    if der::contains_signed(bytes) {
+        return Err(PemError::Der { path: path.into() });
     }
 
-    let mut sections = Sections::scan(bytes, labels);
-    if let Some(fault) = sections.fault.take().or_else(|| sections.stray.take()) {
-        return Err(malformed_error(path, fault));
-    }
-
-    let mut items = Vec::new();
-    for section in &sections.found {
-        if PKCS7.contains(&section.label.as_str()) {
-            return Err(malformed_error(
-                path,
-                ScanError::new(section.line, IS_PKCS7),
-            ));
-        }
-        if labels.contains(&section.label.as_str()) {
-            let der = decode_der(section).map_err(|fault| malformed_error(path, fault))?;
-            items.push(der.into());
-        }
-    }
-
+    let sections =
+        public_sections(&text::ascii_of(bytes)).map_err(|reason| malformed_error(path, &reason))?;
+    let items: Vec<T> = sections
+        .into_iter()
+        .filter_map(|(kind, der)| T::from_pem(kind, der))
+        .collect();
     if items.is_empty() {
-        Err(missing_error(path, bytes, &sections, what))
-    } else {
-        Ok(items)
+        return Err(missing_error(path, bytes, what));
     }
+    Ok(items)
 }
 
-/// Decodes the single DER item of a section.
-fn decode_der(section: &Section) -> Result<Vec<u8>, ScanError> {
-    let damaged = || {
-        let reason = format!(
-            "the section of {} is damaged: copy it again from its source",
-            section.label
-        );
-        ScanError::new(section.line, reason.as_str())
-    };
-
-    let bytes = section.decode().ok_or_else(damaged)?;
-    let (item, rest) = der::sequence(&bytes).ok_or_else(damaged)?;
-
-    // Windows puts PKCS#7 under the label of a certificate.
-    if der::is_pkcs7(item) {
-        return Err(ScanError::new(section.line, IS_PKCS7));
-    }
-
-    if section.label == TRUSTED {
-        if der::is_restricted(rest) {
-            return Err(ScanError::new(
-                section.line,
-                "this certificate is marked as rejected or not for TLS: remove the certificate, \
-                 or clear its trust settings (openssl x509)",
+/// The certificates and revocation lists of a text, or the reason why one cannot be read.
+fn public_sections(text: &str) -> Result<Vec<(SectionKind, Vec<u8>)>, String> {
+    let mut markers = 0;
+    for label in labels(text).filter(|label| holds_certificates_or_lists(label)) {
+        if !matches!(label, "CERTIFICATE" | "X509 CRL") {
+            return Err(format!(
+                "the label {label} is not supported: convert that section to CERTIFICATE or X509 \
+                 CRL (openssl x509, crl, or pkcs7 -print_certs)"
             ));
         }
-    } else if !rest.is_empty() && !KEYS.contains(&section.label.as_str()) {
-        return Err(damaged());
+        markers += 1;
     }
 
-    Ok(bytes[..bytes.len() - rest.len()].to_vec())
+    // The library's messages list bytes of the file, so they are not passed on.
+    let sections: Vec<(SectionKind, Vec<u8>)> =
+        PemObject::pem_slice_iter(public_lines(text)?.as_bytes())
+            .collect::<Result<_, _>>()
+            .map_err(|error| {
+                if matches!(error, pem::Error::MissingSectionEnd { .. }) {
+                    CUT_OFF
+                } else {
+                    DAMAGED
+                }
+            })?;
+
+    // The library silently skips a section that has text before its BEGIN marker, or that runs into
+    // the next section.
+    if sections.len() != markers {
+        return Err(format!(
+            "only {} of its {markers} sections can be read: each needs a BEGIN and an END line, \
+             with no other text on them",
+            sections.len()
+        ));
+    }
+
+    for (_, der) in &sections {
+        match der::sequence(der) {
+            // Windows puts PKCS#7 under the label of a certificate.
+            Some((item, _)) if der::is_pkcs7(item) => {
+                return Err("this is PKCS#7: convert it (openssl pkcs7 -print_certs)".to_owned());
+            }
+            Some((_, [])) => {}
+            _ => return Err(DAMAGED.to_owned()),
+        }
+    }
+    Ok(sections)
 }
 
-fn malformed_error(path: &Path, ScanError { line, reason }: ScanError) -> PemError {
+/// The sections of certificates and revocation lists. The file may hold a private key too, which
+/// must not get into the unwiped buffers of the library.
+fn public_lines(text: &str) -> Result<String, &'static str> {
+    let mut public = String::new();
+    let mut open_label = None;
+    for line in lines(text) {
+        if line.starts_with("-----B") {
+            let label = line
+                .strip_prefix(BEGIN)
+                .and_then(|rest| rest.strip_suffix("-----"));
+            open_label = Some(label.ok_or(NO_BEGIN_LINE)?);
+        }
+        match open_label {
+            Some("CERTIFICATE" | "X509 CRL") => public.extend([line, "\n"]),
+            // In base64, every certificate and list starts with `MI`.
+            None if line.starts_with("MI") && line.len() >= 60 && !line.contains(' ') => {
+                return Err(NO_BEGIN_LINE);
+            }
+            _ => {}
+        }
+        if line.starts_with(END) {
+            open_label = None;
+        }
+    }
+    Ok(public)
+}
+
+/// The trimmed lines that are no comments.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.split(['\r', '\n'])
+        .map(str::trim)
+        .filter(|line| !line.starts_with('#'))
+        .flat_map(|line| {
+            // After a file without a final line end, `cat` puts END and BEGIN on one line.
+            let begin = line.find(BEGIN).filter(|_| line.starts_with(END));
+            <[&str; 2]>::from(line.split_at(begin.unwrap_or(0)))
+        })
+        .filter(|line| !line.is_empty())
+}
+
+/// The label after each BEGIN marker, wherever it is in its line and whatever its dashes are.
+fn labels(text: &str) -> impl Iterator<Item = &str> {
+    let ends_label = |character| !matches!(character, 'A'..='Z' | '0'..='9' | ' ' | '#' | '.');
+    lines(text)
+        .flat_map(|line| line.split("BEGIN ").skip(1))
+        .filter_map(move |rest| rest.split(ends_label).next())
+        .map(str::trim)
+}
+
+fn holds_certificates_or_lists(label: &str) -> bool {
+    let words = ["CERTIFICATE", "CRL", "PKCS7", "PKCS #7", "CMS"];
+    words.iter().any(|word| label.contains(word)) && !label.ends_with("REQUEST")
+}
+
+fn malformed_error(path: &Path, reason: &str) -> PemError {
     PemError::Malformed {
         path: path.into(),
-        line,
-        reason,
+        reason: reason.to_owned(),
     }
 }
 
-fn missing_error(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -> PemError {
+fn missing_error(path: &Path, bytes: &[u8], what: &'static str) -> PemError {
     // Detect DER: a SEQUENCE (0x30) with a long-form length, or whose first element is a version
     // number. No text file starts like that.
     if matches!(bytes, [0x30, 0x80..=0x84, ..] | [0x30, _, 0x02, 0x01, ..]) {
-        return der_error(path, bytes, 0);
+        return PemError::Der { path: path.into() };
     }
 
-    let holds = sections.found.first().map(|section| section.label.clone());
     PemError::Missing {
         path: path.into(),
         what,
-        holds,
-    }
-}
-
-fn der_error(path: &Path, bytes: &[u8], offset: usize) -> PemError {
-    let (offset, command) = match der::sequence(bytes) {
-        Some((item, _)) if der::is_pkcs7(item) => (0, "openssl pkcs7 -inform DER -print_certs"),
-        Some(([0x02, 0x01, 0x03, ..], _)) => (0, "it is PKCS#12: openssl pkcs12 -nodes"),
-        _ => (offset, "openssl x509, pkey or crl with -inform DER"),
-    };
-
-    PemError::Der {
-        path: path.into(),
-        line: bytes[..offset].split(|byte| *byte == b'\n').count(),
-        how: command,
+        holds: labels(&text::ascii_of(bytes)).next().map(str::to_owned),
     }
 }
 

@@ -3,14 +3,6 @@
 pub(super) const BIT_STRING: u8 = 0x03;
 const OID: u8 = 0x06;
 const SEQUENCE: u8 = 0x30;
-/// Tag of the rejected uses in OpenSSL's trust settings.
-const REJECTED_USES: u8 = 0xa0;
-/// serverAuth, clientAuth, anyExtendedKeyUsage.
-const TLS_USES: [&[u8]; 3] = [
-    &[0x2b, 6, 1, 5, 5, 7, 3, 1],
-    &[0x2b, 6, 1, 5, 5, 7, 3, 2],
-    &[0x55, 0x1d, 0x25, 0],
-];
 
 /// Tag and content of the first element, and what follows it.
 pub(super) fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
@@ -44,9 +36,9 @@ pub(super) fn is_pkcs7(item: &[u8]) -> bool {
     item.first() == Some(&OID)
 }
 
-/// The offset of the first binary certificate or revocation list.
-pub(super) fn find_signed(bytes: &[u8]) -> Option<usize> {
-    (0..bytes.len()).find(|at| bytes[*at] == SEQUENCE && signature(&bytes[*at..]).is_some())
+/// Whether a binary certificate or revocation list starts anywhere in the bytes.
+pub(super) fn contains_signed(bytes: &[u8]) -> bool {
+    (0..bytes.len()).any(|at| bytes[at] == SEQUENCE && signature(&bytes[at..]).is_some())
 }
 
 /// Returns the signature if `bytes` starts with a signed structure. The whole structure is checked,
@@ -57,24 +49,4 @@ fn signature(bytes: &[u8]) -> Option<&[u8]> {
     let (_algorithm, rest) = sequence(rest)?;
     let (tag, signature, rest) = element(rest)?;
     (tag == BIT_STRING && rest.is_empty()).then_some(signature)
-}
-
-/// Whether the trust settings after a `TRUSTED CERTIFICATE` forbid anything, or allow only non-TLS
-/// uses.
-pub(super) fn is_restricted(settings: &[u8]) -> bool {
-    let content = sequence(settings).map_or(&[][..], |(content, _)| content);
-    elements(content).any(|(tag, uses)| match tag {
-        _ if uses.is_empty() => false,
-        REJECTED_USES => true,
-        SEQUENCE => !elements(uses).any(|(_, allowed)| TLS_USES.contains(&allowed)),
-        _ => false,
-    })
-}
-
-fn elements(mut bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
-    std::iter::from_fn(move || {
-        let (tag, content, rest) = element(bytes)?;
-        bytes = rest;
-        Some((tag, content))
-    })
 }

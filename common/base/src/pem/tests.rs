@@ -50,15 +50,9 @@ fn saved(text: &str) -> Vec<Vec<u8>> {
         text.to_owned(),
         text.trim_end().to_owned(),
         format!("\u{feff}{text}"),
-        format!("{text}\x1a"),
-        format!("\"{}\"\n", text.replace('\n', "\\n")),
-        text.replace('\n', "\\r\\n"),
         text.replace('\n', "\r\n"),
         text.replace('\n', "\r"),
         text.replace('\n', " \t\n\n"),
-        text.replace('\n', " "),
-        text.replace('\n', ""),
-        text.replace("-----", "\u{2014}\u{2013}"),
         prefixed("    ", text),
         prefixed("\u{a0}\u{a0}", text),
         format!(
@@ -77,7 +71,6 @@ fn saved(text: &str) -> Vec<Vec<u8>> {
 
     for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
         all.push(utf16(&text.replace('\n', "\r\n"), bytes));
-        all.push(utf16(&text.replace("-----", "\u{2014}\u{2013}"), bytes));
     }
 
     all
@@ -116,31 +109,11 @@ fn keys_and_lists_are_read_in_the_same_forms_and_beside_each_other() {
 }
 
 #[test]
-fn other_labels_count_unless_the_certificate_is_marked_as_not_for_tls() {
-    let with_settings = |tag, usage| {
-        section(
-            TRUSTED,
-            &[
-                item(2),
-                vec![0x30, 12, tag, 10, 6, 8, 0x2b, 6, 1, 5, 5, 7, 3, usage],
-            ]
-            .concat(),
-        )
-    };
-
-    let text = section("X509 CERTIFICATE", &item(1))
-        + &with_settings(0x30, 2)
-        + &section(TRUSTED, &item(3));
-    assert_eq!(found(text.as_bytes()), Ok(vec![item(1), item(2), item(3)]));
-
-    // Rejected for clients; trusted for e-mail alone.
-    for marked in [with_settings(0xa0, 2), with_settings(0x30, 4)] {
-        assert!(
-            found(marked.as_bytes())
-                .unwrap_err()
-                .contains("line 1: this certificate is marked")
-        );
-    }
+fn a_private_key_is_kept_from_the_library() {
+    let certificate = section("CERTIFICATE", &item(1));
+    let key = section("PRIVATE KEY", &item(2));
+    let text = [key.as_str(), certificate.trim_end(), &key].concat();
+    assert_eq!(public_lines(&text), Ok(certificate));
 }
 
 #[test]
@@ -148,77 +121,64 @@ fn what_is_commented_out_stays_out() {
     let out = section("CERTIFICATE", &item(1));
     let on_one_line = format!("# {}\n", out.repeat(2).replace('\n', "\\n"));
 
-    for text in [
-        prefixed("# ", &out),
-        prefixed("  ;", &out),
-        prefixed("//", &out),
-        format!("#{out}"),
-        on_one_line,
-    ] {
+    for text in [prefixed("# ", &out), prefixed("  #", &out), on_one_line] {
         let text = text + &section("CERTIFICATE", &item(2));
         assert_eq!(found(text.as_bytes()), Ok(vec![item(2)]), "{text}");
     }
 }
 
 #[test]
-fn what_would_be_lost_is_refused_with_its_line() {
-    let whole = section("CERTIFICATE", &item(1));
-    let without = |lost: &[usize]| -> Vec<u8> {
-        let kept = whole
-            .split_inclusive('\n')
-            .enumerate()
-            .filter(|(number, _)| !lost.contains(number));
-        kept.flat_map(|(_, line)| line.bytes()).collect()
-    };
+fn what_would_be_lost_is_refused_with_the_cause() {
+    let path = Path::new("all.pem");
+    for label in ["CERTIFICATE", "X509 CRL"] {
+        let whole = section(label, &item(1));
+        let without = |lost: &[usize]| -> Vec<u8> {
+            let kept = whole
+                .split_inclusive('\n')
+                .enumerate()
+                .filter(|(number, _)| !lost.contains(number));
+            kept.flat_map(|(_, line)| line.bytes()).collect()
+        };
+        let refusal = |bytes: &[u8]| {
+            assert!(certificates_in(path, bytes).is_err());
+            revocation_lists_in(path, bytes).unwrap_err().to_string()
+        };
+        let one_lost = "only 2 of its 3 sections can be read";
 
-    for (middle, words) in [
-        (without(&[0]), "line 11: END CERTIFICATE has no -----BEGIN"),
-        (without(&[0, 5]), "line 7: base64 outside of a section"),
-        (
-            without(&[2]),
-            "line 7: the section of CERTIFICATE is damaged",
-        ),
-        (
-            without(&[5]),
-            "line 7: the section of CERTIFICATE does not end",
-        ),
-        (
-            whole.replacen("AQEB", "AQ*B", 1).into(),
-            "line 7: the section of CERTIFICATE is damaged",
-        ),
-        (
-            section("CERTIFICATE", &item(1).repeat(2)).into(),
-            "line 7: the section of CERTIFICATE is damaged",
-        ),
-        (
-            prefixed("> ", &whole).into(),
-            "line 7: unexpected text before BEGIN CERTIFICATE",
-        ),
-        (
-            format!("# no line end{whole}").into(),
-            "line 12: END CERTIFICATE has no -----BEGIN",
-        ),
-        (
-            section("CA CERTIFICATE", &item(1)).into(),
-            "line 8: base64 outside of a section",
-        ),
-        (section("PKCS7", &item(1)).into(), "line 7: this is PKCS#7"),
-        (
-            section("CERTIFICATE", &[0x30, 3, 6, 1, 1]).into(),
-            "line 7: this is PKCS#7",
-        ),
-        (item(1), "the binary part begins in line 7"),
-    ] {
-        let error = found(&[whole.as_bytes(), &middle, whole.as_bytes()].concat()).unwrap_err();
-        assert!(
-            error.starts_with("ca.pem is ") && error.contains(words),
-            "{words}: {error}"
-        );
-    }
+        for (middle, words) in [
+            (without(&[0]), NO_BEGIN_LINE),
+            (without(&[0, 5]), NO_BEGIN_LINE),
+            (format!("#{whole}").into(), NO_BEGIN_LINE),
+            (format!("# no line end{whole}").into(), NO_BEGIN_LINE),
+            (whole.replace("-----", "\u{2014}").into(), NO_BEGIN_LINE),
+            (without(&[2]), DAMAGED),
+            (whole.replacen("AQEB", "AQ*B", 1).into(), DAMAGED),
+            (section(label, &item(1).repeat(2)).into(), DAMAGED),
+            (without(&[5]), DAMAGED),
+            (prefixed("> ", &whole).into(), one_lost),
+            (prefixed("; ", &whole).into(), one_lost),
+            ((whole.replace('\n', " ") + "\n").into(), one_lost),
+            (format!("{whole:?}\n").into(), one_lost),
+            (section("CRL", &item(1)).into(), "the label CRL is not"),
+            (section("PKCS7", &item(1)).into(), "the label PKCS7 is not"),
+            (
+                section("TRUSTED CERTIFICATE", &item(1)).into(),
+                "the label TRUSTED CERTIFICATE is not",
+            ),
+            (section(label, &[0x30, 3, 6, 1, 1]).into(), "this is PKCS#7"),
+            (item(1), "is DER, not PEM"),
+        ] {
+            let error = refusal(&[whole.as_bytes(), &middle, whole.as_bytes()].concat());
+            assert!(
+                error.starts_with("all.pem is ") && error.contains(words),
+                "{words}: {error}"
+            );
+        }
 
-    for length in "-----B".len()..whole.len() - "-----\n".len() {
-        let error = found(format!("{whole}{}", &whole[..length]).as_bytes()).unwrap_err();
-        assert!(error.contains("line 7: "), "{length}: {error}");
+        for length in "-----B".len()..whole.len() - 1 {
+            let error = refusal(format!("{whole}{}", &whole[..length]).as_bytes());
+            assert!(error.contains("is not valid PEM"), "{length}: {error}");
+        }
     }
 }
 
@@ -237,15 +197,16 @@ fn a_file_without_a_usable_key_says_what_it_is() {
             section("PUBLIC KEY", &item(1)).into_bytes(),
             "no private key in key.pem: it holds PUBLIC KEY",
         ),
+        (section("PRIVATE KEY", &item(1)[..99]).into_bytes(), DAMAGED),
         (
-            section("PRIVATE KEY", &item(1)[..99]).into_bytes(),
-            "line 1: the section of PRIVATE KEY is damaged",
+            prefixed("> ", &section("PRIVATE KEY", &item(1))).into_bytes(),
+            NO_BEGIN_LINE,
         ),
         (
             vec![0x30, 3, 2, 1, 0],
             "is DER, not PEM: convert it (openssl x509, pkey",
         ),
-        (vec![0x30, 3, 2, 1, 3], "it is PKCS#12"),
+        (vec![0x30, 3, 2, 1, 3], "openssl pkcs12"),
     ] {
         let error = private_key_in(Path::new("key.pem"), &bytes)
             .unwrap_err()

@@ -240,7 +240,7 @@ fn bad_lists_are_named_with_the_reason() {
         (binary, "list.crl is DER, not PEM: convert it"),
         (
             file("garbage.pem", garbage),
-            "garbage.pem is not valid PEM: line 1: the section of X509 CRL is damaged",
+            "garbage.pem is not valid PEM: a section is damaged",
         ),
         (
             file("forged.pem", &namesake.crl_pem(&List::of(&[]))),

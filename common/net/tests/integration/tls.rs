@@ -346,7 +346,7 @@ fn bad_files_are_named_with_the_reason() {
         ),
         (
             with(&|f| f.cert = broken.clone()),
-            "the section of CERTIFICATE does not end",
+            "a section is cut off before its END line",
         ),
         (
             with(&|f| f.cert = der.clone()),
@@ -362,7 +362,7 @@ fn bad_files_are_named_with_the_reason() {
         ),
         (
             with(&|f| f.cert = garbage.clone()),
-            "garbage.pem is not valid PEM: line 1: the section of CERTIFICATE is damaged",
+            "garbage.pem is not valid PEM: a section is damaged",
         ),
         (
             with(&|f| f.cert = long.clone()),
