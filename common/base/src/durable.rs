@@ -6,6 +6,7 @@ use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use tempfile::NamedTempFile;
 
 /// The permissions of a new file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,41 +27,23 @@ pub const SECRET: Mode = Mode::Exact(0o600);
 /// Writes a file that must not exist yet. A failed call leaves no file behind, but a crash may
 /// leave a partial one.
 pub fn create(path: &Path, content: &[u8], mode: Mode) -> io::Result<()> {
-    let mut new_file = NewFile::create(path, mode)?;
-    new_file.file.write_all(content)?;
-    new_file.file.sync_all()?;
-    sync_parent(path)?;
-
-    new_file.keep();
-    Ok(())
+    let mut file = open_new(path, mode)?;
+    undo_umask(&file, mode)
+        .and_then(|()| file.write_all(content))
+        .and_then(|()| file.sync_all())
+        .and_then(|()| sync_parent(path))
+        .inspect_err(|_| {
+            let _best_effort = fs::remove_file(path);
+        })
 }
 
-/// Like [`create`], but even a crash leaves no partial file at `path`, provided that the file
-/// system has hard links.
+/// Like [`create`], but even a crash leaves no partial file at `path`. The file system needs hard
+/// links, or a rename that refuses to overwrite.
 pub fn create_atomically(path: &Path, content: &[u8], mode: Mode) -> io::Result<()> {
-    // Unlike a rename, a hard link fails if the name is taken.
-    create_by_linking(path, content, mode, |from, to| fs::hard_link(from, to))
-}
-
-fn create_by_linking(
-    path: &Path,
-    content: &[u8],
-    mode: Mode,
-    link: fn(&Path, &Path) -> io::Result<()>,
-) -> io::Result<()> {
-    let temporary_path = temporary_path(path)?;
-    let mut temporary = NewFile::create_temporary(&temporary_path, mode)?;
-    temporary.file.write_all(content)?;
-    temporary.file.sync_all()?;
-
-    if link(&temporary_path, path).is_err() {
-        // Shared folders and some FUSE mounts have no hard links. If the name is taken, this fails too.
-        drop(temporary);
-        return create(path, content, mode);
-    }
-
-    fs::remove_file(&temporary_path)?;
-    temporary.keep();
+    let temporary = temporary_beside(path, mode)?;
+    temporary.as_file().write_all(content)?;
+    temporary.as_file().sync_all()?;
+    temporary.persist_noclobber(path)?;
     sync_parent(path)
 }
 
@@ -74,14 +57,14 @@ pub fn replace(path: &Path, content: &[u8], mode: Mode) -> io::Result<()> {
 /// [`replace`] for content that is written in pieces. Dropping it discards what was written.
 #[derive(Debug)]
 pub struct Replacement {
-    temporary: NewFile,
+    temporary: NamedTempFile,
     path: PathBuf,
 }
 
 impl Replacement {
     pub fn begin(path: &Path, mode: Mode) -> io::Result<Self> {
         Ok(Self {
-            temporary: NewFile::create_temporary(&temporary_path(path)?, mode)?,
+            temporary: temporary_beside(path, mode)?,
             path: path.to_owned(),
         })
     }
@@ -89,28 +72,23 @@ impl Replacement {
     /// The temporary file to write to.
     #[must_use]
     pub fn file(&self) -> &File {
-        &self.temporary.file
+        self.temporary.as_file()
     }
 
     /// Syncs the temporary file, and renames it into place.
     pub fn commit(self) -> io::Result<()> {
-        self.temporary.file.sync_all()?;
-        fs::rename(&self.temporary.path, &self.path)?;
-        self.temporary.keep();
+        self.file().sync_all()?;
+        self.temporary.persist(&self.path)?;
         sync_parent(&self.path)
     }
 }
 
 /// Makes the name of a file or directory durable after it was created or renamed.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    File::open(parent)?.sync_all()
+    File::open(parent_of(path))?.sync_all()
 }
 
-/// A name beside `path` under which this process can prepare its content.
+/// A name beside `path` under which this process can prepare a directory.
 pub fn temporary_path(path: &Path) -> io::Result<PathBuf> {
     let mut name = path
         .file_name()
@@ -120,53 +98,43 @@ pub fn temporary_path(path: &Path) -> io::Result<PathBuf> {
     Ok(path.with_file_name(name))
 }
 
-/// A file that this process has created. It is removed on drop, unless [`Self::keep`] was called.
-#[derive(Debug)]
-struct NewFile {
-    file: File,
-    path: PathBuf,
-    remove_on_drop: bool,
+/// A new file `NAME.RANDOM.tmp`. It is beside `path`, because a rename cannot cross file systems.
+fn temporary_beside(path: &Path, mode: Mode) -> io::Result<NamedTempFile> {
+    let mut prefix = path
+        .file_name()
+        .ok_or(io::ErrorKind::InvalidInput)?
+        .to_owned();
+    prefix.push(".");
+
+    // Unlike `tempfile_in`, this does not add the temporary name to an error's text.
+    let temporary = tempfile::Builder::new()
+        .prefix(&prefix)
+        .suffix(".tmp")
+        .make_in(parent_of(path), |name| open_new(name, mode))?;
+    undo_umask(temporary.as_file(), mode)?;
+    Ok(temporary)
 }
 
-impl NewFile {
-    fn create(path: &Path, mode: Mode) -> io::Result<Self> {
-        let (Mode::Exact(bits) | Mode::Masked(bits)) = mode;
-        let file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(bits)
-            .open(path)?;
-        let new_file = Self {
-            file,
-            path: path.to_owned(),
-            remove_on_drop: true,
-        };
+fn open_new(path: &Path, mode: Mode) -> io::Result<File> {
+    let (Mode::Exact(bits) | Mode::Masked(bits)) = mode;
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(bits)
+        .open(path)
+}
 
-        if matches!(mode, Mode::Exact(_)) {
-            new_file
-                .file
-                .set_permissions(Permissions::from_mode(bits))?;
-        }
-        Ok(new_file)
-    }
-
-    fn create_temporary(path: &Path, mode: Mode) -> io::Result<Self> {
-        // A crashed process with the same id, as is usual in containers, may have left this file.
-        let _usually_not_found = fs::remove_file(path);
-        Self::create(path, mode)
-    }
-
-    fn keep(mut self) {
-        self.remove_on_drop = false;
+fn undo_umask(file: &File, mode: Mode) -> io::Result<()> {
+    match mode {
+        Mode::Exact(bits) => file.set_permissions(Permissions::from_mode(bits)),
+        Mode::Masked(_) => Ok(()),
     }
 }
 
-impl Drop for NewFile {
-    fn drop(&mut self) {
-        if self.remove_on_drop {
-            let _best_effort = fs::remove_file(&self.path);
-        }
-    }
+fn parent_of(path: &Path) -> &Path {
+    path.parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
 }
 
 #[cfg(test)]
@@ -181,15 +149,9 @@ mod tests {
         fs::read_dir(dir).unwrap().count()
     }
 
-    fn create_without_hard_links(path: &Path, content: &[u8], mode: Mode) -> io::Result<()> {
-        create_by_linking(path, content, mode, |_, _| {
-            Err(io::ErrorKind::Unsupported.into())
-        })
-    }
-
     #[test]
     fn creating_never_overwrites() {
-        for write in [create, create_atomically, create_without_hard_links] {
+        for write in [create, create_atomically] {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("key");
             write(&path, b"first", SECRET).unwrap();
@@ -217,11 +179,10 @@ mod tests {
     }
 
     #[test]
-    fn replacing_sets_content_and_mode_despite_a_stale_temporary_file() {
+    fn replacing_sets_content_and_mode() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         replace(&path, b"first", PUBLIC).unwrap();
-        fs::write(temporary_path(&path).unwrap(), "left by a crash").unwrap();
 
         replace(&path, b"second", SECRET).unwrap();
 
