@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use consigner_net::fuzzing::Jwt;
 use libfuzzer_sys::fuzz_target;
 
-/// The one token in `seeds/jwt` that these keys signed. It is accepted, and no mutation of it may
-/// be.
+/// The one token in `seeds/jwt` that these keys signed. No mutation of it may pass for
+/// signed.
 const TOKEN: &[u8] = include_bytes!("../seeds/jwt/token");
 
 static JWT: LazyLock<Option<Jwt>> =

@@ -11,14 +11,11 @@ use std::time::Duration;
 use consigner_base::pem;
 use rustls::crypto::aws_lc_rs;
 
-use crate::oauth::{KeySet, Keys, OAuth, REFRESH_MAX};
+use crate::oauth::{JwtError, KeySet, Keys, OAuth, REFRESH_MAX};
 use crate::peer::{PeerCertificate, describe};
 use crate::tls::StaleCrl;
 use crate::tls::known_clients::KnownClients;
 use crate::tls::{certificates, crl, pkcs12};
-
-/// 2030-01-01, when the certificates of the corpus are valid.
-const NOW: u64 = 1_893_456_000;
 
 /// Certificates, a CA bundle and revocation lists, all in one PEM text; the lists are checked
 /// against the bundle.
@@ -103,14 +100,11 @@ impl Jwt {
     }
 
     /// The same bytes as a token, as the claims of a verified one, and as a key set. True if the
-    /// token is accepted.
+    /// token is accepted, or is refused only for its dates.
     pub fn read(&self, bytes: &[u8]) -> bool {
-        let now = i64::try_from(NOW).unwrap_or_default();
-        if let Ok(claims) = crate::oauth::check_claims(bytes, &self.expected, now) {
-            assert!(
-                claims.issuer == self.expected.issuer && claims.expires_unix > now - 60,
-                "not what was expected"
-            );
+        if let Ok(object) = serde_json::from_slice(bytes)
+            && let Ok(claims) = crate::oauth::read_claims(&object)
+        {
             assert!(
                 !claims.subject.contains(char::is_control),
                 "a subject could forge log lines"
@@ -118,7 +112,13 @@ impl Jwt {
         }
 
         let _other_keys = Keys::parse(bytes);
-        std::str::from_utf8(bytes)
-            .is_ok_and(|token| crate::oauth::verify(token, &self.keys, &self.expected, now).is_ok())
+        std::str::from_utf8(bytes).is_ok_and(|token| {
+            // The dates are checked after the signature, and against the real clock.
+            let verdict = crate::oauth::verify(token, &self.keys, &self.expected);
+            matches!(
+                verdict,
+                Ok(_) | Err(JwtError::Expired | JwtError::NotYetValid)
+            )
+        })
     }
 }

@@ -16,11 +16,11 @@ pub enum JwtError {
     /// Longer than any token should be.
     #[error("the token is longer than {} bytes", TOKEN_BYTES_MAX)]
     TooLong,
-    /// Not three parts of base64url with two JSON objects, or a name twice.
-    #[error("not a JWT: {0}")]
-    Malformed(&'static str),
+    /// Not a JWT in its compact form, or a registered claim occurs twice.
+    #[error("not a JWT: it needs three parts of base64url, with a valid header and claims")]
+    Malformed,
     /// `none`, HMAC, or anything else that is not verified here.
-    #[error("the token's algorithm is not RS256, ES256, EdDSA or Ed25519")]
+    #[error("the token has no valid header with the algorithm RS256, ES256 or EdDSA")]
     Algorithm,
     /// A header that would change what the token means.
     #[error("the token's header has {0}, which is not supported")]
@@ -45,11 +45,8 @@ pub enum JwtError {
     /// Forged, damaged, or signed by somebody else.
     #[error("the token's signature is wrong")]
     Signature,
-    /// A required claim is missing.
-    #[error("the token has no {0}")]
-    Missing(&'static str),
-    /// A claim has the wrong type or is out of range.
-    #[error("the token's {0} is malformed or out of range")]
+    /// A required claim is missing, or a claim has the wrong type or is out of range.
+    #[error("the token's {0} is missing, malformed or out of range")]
     BadClaim(&'static str),
     /// `iss` is not the configured issuer.
     #[error("the token is from another issuer")]
@@ -58,17 +55,11 @@ pub enum JwtError {
     #[error("the token is for another audience")]
     Audience,
     /// `exp` has passed.
-    #[error("the token expired {seconds} s ago")]
-    Expired {
-        /// Seconds since `exp`, ignoring the leeway.
-        seconds: i64,
-    },
+    #[error("the token has expired")]
+    Expired,
     /// `nbf` is in the future.
-    #[error("the token is not valid yet; it becomes valid in {seconds} s")]
-    NotYetValid {
-        /// Seconds until `nbf`, ignoring the leeway.
-        seconds: i64,
-    },
+    #[error("the token is not valid yet")]
+    NotYetValid,
 }
 
 impl JwtError {
@@ -81,19 +72,15 @@ impl JwtError {
     /// The metric label.
     pub const fn label(self) -> &'static str {
         match self {
-            Self::TooLong
-            | Self::Malformed(_)
-            | Self::Header(_)
-            | Self::Missing(_)
-            | Self::BadClaim(_) => "malformed",
+            Self::TooLong | Self::Malformed | Self::Header(_) | Self::BadClaim(_) => "malformed",
             Self::Algorithm => "algorithm",
             Self::NoKeys | Self::KeysOutdated => "no_keys",
             Self::UnknownKey | Self::AmbiguousKey => "unknown_key",
             Self::Signature => "signature",
             Self::Issuer => "issuer",
             Self::Audience => "audience",
-            Self::Expired { .. } => "expired",
-            Self::NotYetValid { .. } => "not_yet_valid",
+            Self::Expired => "expired",
+            Self::NotYetValid => "not_yet_valid",
         }
     }
 }

@@ -7,16 +7,12 @@
 //!                                     \-> unknown key id: the key set is fetched once more, rarely
 //! ```
 //!
-//! Strict: RS256, ES256 and Ed25519 only, the key decides the algorithm, no name occurs twice,
-//! every date is in range. HMAC is refused, because whoever can verify such a token can also forge
-//! one. No error contains any part of a token.
-//!
-//! The crate `jsonwebtoken` is no substitute: it does not know the algorithm name `Ed25519` (RFC
-//! 9864).
+//! Only RS256, ES256 and EdDSA are accepted, and the key decides the algorithm. HMAC is refused,
+//! because whoever can verify such a token can also forge one. No error contains any part of a
+//! token.
 
 mod error;
 mod fetch;
-mod json;
 mod jwk;
 mod settings;
 mod token;
@@ -30,4 +26,4 @@ pub use verifier::{KEYS_AGE_MAX, OAuthStatus, TokenVerifier};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use jwk::Keys;
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use token::{check_claims, verify};
+pub(crate) use token::{read_claims, verify};

@@ -149,12 +149,7 @@ impl TokenVerifier {
             .as_ref()
             .filter(|current| self.is_fresh(current, Instant::now()))
             .ok_or(JwtError::NoKeys)?;
-        token::verify(
-            token,
-            &current.keys,
-            &self.settings,
-            now_secs().cast_signed(),
-        )
+        token::verify(token, &current.keys, &self.settings)
     }
 
     /// Keys from a file never expire.

@@ -345,34 +345,6 @@ async fn a_new_key_that_cannot_be_fetched_is_not_the_callers_fault() {
 }
 
 #[tokio::test]
-async fn both_names_of_ed25519_count_in_keys_and_tokens() {
-    ignore_stalls();
-    let signer = Signer::ed("one");
-    for of_key in ["EdDSA", "Ed25519"] {
-        let keys = set(&[&signer]).replace("\"kty\"", &format!("\"alg\":\"{of_key}\",\"kty\""));
-        let server = Server::open(of_key, None, Says::Set(keys)).await;
-        let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
-        verifier.is_ready().await;
-
-        for (of_token, expected) in [
-            ("EdDSA", Ok(())),
-            ("Ed25519", Ok(())),
-            ("Ed448", Err(JwtError::Algorithm)),
-        ] {
-            let token = signer.token_of(
-                &format!(r#"{{"alg":"{of_token}","kid":"one"}}"#),
-                &claims(""),
-            );
-            assert_eq!(
-                verifier.verify(&token).await,
-                expected,
-                "{of_key} {of_token}"
-            );
-        }
-    }
-}
-
-#[tokio::test]
 async fn a_server_that_is_away_at_the_start_keeps_nobody_from_starting() {
     ignore_stalls();
     let signer = Signer::ed("one");

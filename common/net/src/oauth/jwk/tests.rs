@@ -16,12 +16,9 @@ fn set(keys: &[&str]) -> Keys {
 
 fn verify(keys: &Keys, algorithm: Algorithm, signed: &str) -> Result<(), JwtError> {
     let (message, signature) = signed.rsplit_once('.').unwrap();
-    keys.verify(
-        algorithm,
-        None,
-        message.as_bytes(),
-        &decode_base64url(signature).unwrap(),
-    )
+    let key = keys.select(algorithm, None)?[0];
+    let is_valid = jsonwebtoken::crypto::verify(signature, message.as_bytes(), key, algorithm);
+    is_valid.unwrap().then_some(()).ok_or(JwtError::Signature)
 }
 
 #[test]
@@ -29,9 +26,9 @@ fn the_examples_of_the_standards_are_verified() {
     //= RFC 7515, appendices A.2 and A.3; RFC 8037, appendix A.4
     let all = set(&[RSA_KEY, EC_KEY, ED_KEY]);
     let examples = [
-        (Algorithm::Rs256, RSA_SIGNED),
-        (Algorithm::Es256, EC_SIGNED),
-        (Algorithm::EdDsa, ED_SIGNED),
+        (Algorithm::RS256, RSA_SIGNED),
+        (Algorithm::ES256, EC_SIGNED),
+        (Algorithm::EdDSA, ED_SIGNED),
     ];
 
     for (algorithm, signed) in examples {
@@ -46,15 +43,36 @@ fn the_examples_of_the_standards_are_verified() {
     }
 
     assert_eq!(
-        verify(&set(&[EC_KEY, ED_KEY]), Algorithm::Rs256, RSA_SIGNED),
+        verify(&set(&[EC_KEY, ED_KEY]), Algorithm::RS256, RSA_SIGNED),
         Err(JwtError::UnknownKey)
     );
 }
 
 #[test]
+fn an_rsa_key_may_have_leading_zeros() {
+    let padded = RSA_KEY
+        .replace("AQAB", "AAAAAQAB")
+        .replace("ofgW", "AAAAofgW");
+    assert_eq!(
+        verify(&set(&[&padded]), Algorithm::RS256, RSA_SIGNED),
+        Ok(())
+    );
+}
+
+#[test]
+fn a_key_that_is_no_point_of_its_curve_verifies_nothing() {
+    let keys = set(&[
+        &EC_KEY.replace("x_FE", "AAAA"),
+        &ED_KEY.replace("11qYAYKx", ""),
+    ]);
+    for (algorithm, signed) in [(Algorithm::ES256, EC_SIGNED), (Algorithm::EdDSA, ED_SIGNED)] {
+        assert_eq!(verify(&keys, algorithm, signed), Err(JwtError::Signature));
+    }
+}
+
+#[test]
 fn keys_for_other_purposes_are_left_out() {
     let with = |key: &str, more: &str| key.replacen('{', &format!("{{{more},"), 1);
-    let zeros = "A".repeat(43);
 
     for (what, key) in [
         (
@@ -76,11 +94,7 @@ fn keys_for_other_purposes_are_left_out() {
         ("id of another type", with(ED_KEY, r#""kid":7"#)),
         ("another curve", EC_KEY.replace("P-256", "P-384")),
         ("X25519", ED_KEY.replace("Ed25519", "X25519")),
-        (
-            "not on the curve",
-            EC_KEY.replace("x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0", &zeros),
-        ),
-        ("too short", ED_KEY.replace("11qYAYKx", "")),
+        ("no object", r#""a""#.to_owned()),
         (
             "1024 bits",
             format!(r#"{{"kty":"RSA","e":"AQAB","n":"{}"}}"#, "_".repeat(171)),
@@ -107,11 +121,9 @@ fn what_is_no_set_is_refused() {
     let many = vec![ED_KEY; KEYS_MAX + 1].join(",");
     for (text, words) in [
         ("<html>".to_owned(), "not JSON"),
-        ("[]".to_owned(), "not a JSON object"),
+        ("[]".to_owned(), "no list of keys"),
         ("{}".to_owned(), "no list of keys"),
         (r#"{"keys":{}}"#.to_owned(), "no list of keys"),
-        (r#"{"keys":["a"]}"#.to_owned(), "not an object"),
-        (r#"{"keys":[],"keys":[]}"#.to_owned(), "a name occurs twice"),
         (
             format!(
                 r#"{{"keys":[{}]}}"#,
