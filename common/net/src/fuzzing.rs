@@ -72,7 +72,7 @@ pub fn pkcs12(bytes: &[u8]) {
     );
 }
 
-/// A PROXY header; true if it would be accepted.
+/// A PROXY header; true if it is valid.
 pub fn proxy(bytes: &[u8]) -> bool {
     crate::listener::proxy::is_valid(bytes)
 }

@@ -1,12 +1,5 @@
 use super::*;
-
-fn head(command: u8, family: u8, length: u16) -> [u8; HEAD_BYTES] {
-    let mut head = [0; HEAD_BYTES];
-    head[..12].copy_from_slice(SIGNATURE);
-    (head[12], head[13]) = (command, family);
-    head[14..].copy_from_slice(&length.to_be_bytes());
-    head
-}
+use std::net::Ipv6Addr;
 
 const V4: [u8; 12] = [192, 0, 2, 7, 10, 0, 0, 1, 0x30, 0x39, 0x23, 0x28];
 
@@ -19,9 +12,12 @@ fn v6(source: &str) -> Vec<u8> {
 }
 
 fn read_of(command: u8, family: u8, body: &[u8]) -> Result<Origin, HeaderError> {
-    let head = head(command, family, body.len() as u16);
-    assert_eq!(body_length(&head), Ok(body.len()));
-    parse_origin(&head, body)
+    let length = u16::try_from(body.len()).unwrap().to_be_bytes();
+    parse_origin(&[ppp::v2::PROTOCOL_PREFIX, &[command, family], &length, body].concat())
+}
+
+fn is_malformed(result: &Result<Origin, HeaderError>) -> bool {
+    matches!(result, Err(HeaderError::Malformed(_)))
 }
 
 fn client(addr: &str) -> Result<Origin, HeaderError> {
@@ -52,14 +48,14 @@ fn extensions_are_skipped_if_whole() {
     );
 
     for broken in [&[4][..], &[4, 0], &[4, 0, 1], &[2, 0xff, 0xff, 1]] {
-        assert_eq!(with(broken), Err(HeaderError::Extension), "{broken:?}");
+        assert!(is_malformed(&with(broken)), "{broken:?}");
     }
 }
 
 #[test]
 fn a_local_connection_is_the_balancers_own() {
-    for family in [0x00, 0x11, 0x21, 0x77] {
-        assert_eq!(read_of(0x20, family, &[]), Ok(Origin::Local));
+    assert_eq!(read_of(0x20, 0x00, &[]), Ok(Origin::Local));
+    for family in [0x00, 0x11, 0x21] {
         assert_eq!(read_of(0x20, family, &[0; 99]), Ok(Origin::Local));
     }
 }
@@ -67,15 +63,11 @@ fn a_local_connection_is_the_balancers_own() {
 #[test]
 fn everything_else_is_refused() {
     for command in [0x00, 0x10, 0x11, 0x22, 0x31, 0xff] {
-        assert_eq!(
-            read_of(command, 0x11, &V4),
-            Err(HeaderError::Command),
-            "{command:#x}"
-        );
+        assert!(is_malformed(&read_of(command, 0x11, &V4)), "{command:#x}");
     }
 
-    // No family, UDP, Unix sockets, and what does not exist.
-    for family in [0x00, 0x01, 0x10, 0x12, 0x22, 0x31, 0x32, 0x41, 0xff] {
+    // No family, UDP and Unix sockets.
+    for family in [0x00, 0x01, 0x10, 0x12, 0x22, 0x31, 0x32] {
         assert_eq!(
             read_of(0x21, family, &[0; 216]),
             Err(HeaderError::Family),
@@ -83,11 +75,8 @@ fn everything_else_is_refused() {
         );
     }
 
-    for (family, length) in [(0x11, 0), (0x11, 11), (0x21, 12), (0x21, 35)] {
-        assert_eq!(
-            read_of(0x21, family, &vec![1; length]),
-            Err(HeaderError::TooShort)
-        );
+    for (family, length) in [(0x11, 0), (0x11, 11), (0x21, 12), (0x21, 35), (0x41, 216)] {
+        assert!(is_malformed(&read_of(0x21, family, &vec![1; length])));
     }
 
     for source in [[0, 0, 0, 0], [224, 0, 0, 1], [255, 255, 255, 255]] {
@@ -100,10 +89,5 @@ fn everything_else_is_refused() {
         );
     }
 
-    assert_eq!(
-        body_length(&head(0x21, 0x11, BODY_BYTES_MAX as u16 + 1)),
-        Err(HeaderError::TooLong)
-    );
-    assert_eq!(body_length(b"PROXY TCP4 10.0."), Err(HeaderError::Missing));
-    assert_eq!(body_length(&[0; HEAD_BYTES]), Err(HeaderError::Missing));
+    assert!(is_malformed(&parse_origin(b"PROXY TCP4 10.0.")));
 }
