@@ -48,9 +48,9 @@ impl User {
             None => (text, None),
         };
 
-        let mut reader = login_user(parse_id(USERS, user, user)?);
+        let mut reader = login_user(parse_uid(user)?);
         if let Some(group) = group {
-            reader.groups.push(parse_id(GROUPS, group, user)?);
+            reader.groups.push(parse_gid(group)?);
         }
 
         Ok(Self {
@@ -131,7 +131,7 @@ impl User {
     /// Its name, or its number.
     #[must_use]
     pub fn name(&self) -> String {
-        name_in(USERS, self.reader.uid)
+        user_name(self.reader.uid)
     }
 
     /// Explains why this user cannot access a file, in a form that continues "cannot be read ...".
@@ -174,8 +174,8 @@ impl User {
         };
 
         let path = path.display();
-        let owner = name_in(USERS, metadata.uid());
-        let group = name_in(GROUPS, metadata.gid());
+        let owner = user_name(metadata.uid());
+        let group = group_name(metadata.gid());
         let mode = metadata.mode() & 0o777;
         Some(format!(
             "{path} belongs to {owner}:{group} and has mode {mode:03o}; {advice}"
@@ -183,79 +183,33 @@ impl User {
     }
 }
 
-const USERS: &str = "/etc/passwd";
-const GROUPS: &str = "/etc/group";
-
-/// A line of passwd(5) or group(5). Both start with `name:password:id:`.
-struct Entry {
-    name: String,
-    id: u32,
-    /// For a user, the id of its primary group. For a group, its members, separated by commas.
-    membership: String,
+fn user_name(uid: u32) -> String {
+    uzers::get_user_by_uid(uid).map_or(uid.to_string(), |user| user.name().display().to_string())
 }
 
-impl Entry {
-    fn parse(line: &str) -> Option<Self> {
-        let fields: Vec<&str> = line.split(':').collect();
-        let [name, _password, id, membership, ..] = fields[..] else {
-            return None;
-        };
-
-        Some(Self {
-            name: name.to_owned(),
-            id: id.parse().ok()?,
-            membership: membership.to_owned(),
-        })
-    }
+fn group_name(gid: u32) -> String {
+    uzers::get_group_by_gid(gid).map_or(gid.to_string(), |group| group.name().display().to_string())
 }
 
-/// The entries of [`USERS`] or [`GROUPS`]; none if the file cannot be read.
-fn entries(file: &str) -> Vec<Entry> {
-    let text = fs::read_to_string(file).unwrap_or_default();
-    text.lines().filter_map(Entry::parse).collect()
+fn parse_uid(text: &str) -> Result<u32, String> {
+    let by_name = || Some(uzers::get_user_by_name(text)?.uid());
+    let uid = text.parse().ok().or_else(by_name);
+    uid.ok_or_else(|| format!("this machine has no user {text:?}: give a name, or a numeric id"))
 }
 
-fn entry_of(file: &str, id: u32) -> Option<Entry> {
-    entries(file).into_iter().find(|entry| entry.id == id)
-}
-
-/// The name that `file` has for `id`, or else the number.
-fn name_in(file: &str, id: u32) -> String {
-    entry_of(file, id).map_or_else(|| id.to_string(), |entry| entry.name)
-}
-
-/// Parses a number, or looks up a name in `file`. The error suggests running `id` for `user`.
-fn parse_id(file: &str, name: &str, user: &str) -> Result<u32, String> {
-    if let Ok(id) = name.parse() {
-        return Ok(id);
-    }
-
-    entries(file)
-        .iter()
-        .find(|entry| entry.name == name)
-        .map(|entry| entry.id)
-        .ok_or_else(|| {
-            format!(
-                "{file} has no {name:?}: give a name listed in that file, or a numeric id (see \
-                 `id {user}`)"
-            )
-        })
+fn parse_gid(text: &str) -> Result<u32, String> {
+    let by_name = || Some(uzers::get_group_by_name(text)?.gid());
+    let gid = text.parse().ok().or_else(by_name);
+    gid.ok_or_else(|| format!("this machine has no group {text:?}: give a name, or a numeric id"))
 }
 
 /// A user with the groups that a login would give it.
 fn login_user(uid: u32) -> FileUser {
     let mut groups = Vec::new();
-    if let Some(user) = entry_of(USERS, uid) {
-        groups.extend(user.membership.parse::<u32>().ok());
-        for group in entries(GROUPS) {
-            if group
-                .membership
-                .split(',')
-                .any(|member| member == user.name)
-            {
-                groups.push(group.id);
-            }
-        }
+    if let Some(user) = uzers::get_user_by_uid(uid) {
+        // `groups()` leaves out a group without a name, which the primary group may be.
+        groups.push(user.primary_group_id());
+        groups.extend(user.groups().iter().flatten().map(uzers::Group::gid));
     }
 
     FileUser { uid, groups }
@@ -296,7 +250,7 @@ mod tests {
         assert!(
             User::parse("no-such-user")
                 .unwrap_err()
-                .contains("/etc/passwd has no \"no-such-user\"")
+                .contains("has no user \"no-such-user\"")
         );
     }
 }
