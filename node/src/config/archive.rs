@@ -1,7 +1,7 @@
 //! `archive.*`: the outbox's share of the disk, how long records are kept, and the database, if
 //! there is one.
 
-use super::keys::{Key, Rows as _, Setting, TABLE};
+use super::keys::{Key, Rows as _, TABLE};
 use super::resolve::Resolver;
 use consigner_postgres::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use std::time::Duration;
@@ -45,7 +45,6 @@ const DEADLINE_MIN: Duration = Duration::from_millis(500);
 /// that hangs.
 const DEADLINE_MAX: Duration = Duration::from_secs(120);
 
-const HOUR: Duration = Duration::from_secs(60 * 60);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Resolver<'_> {
@@ -53,7 +52,7 @@ impl Resolver<'_> {
         let section = &TABLE.archive;
         // Require at least a day: `6m` means minutes, and an operator who meant months would
         // otherwise lose the archive.
-        let retention = self.time_span(&section.retention, &section.retention_days, DAY);
+        let retention = self.retention();
         self.require(
             retention.is_none_or(|age| age >= DAY),
             &section.retention,
@@ -65,13 +64,7 @@ impl Resolver<'_> {
                 .value_at_most(&section.outbox_share_percent, SHARE_PERCENT_MAX),
             retention,
             retention_bytes: self.get(&section.retention_bytes),
-            keep_confirmed: self
-                .time_span(
-                    &section.postgres.keep_confirmed,
-                    &section.postgres.keep_confirmed_hours,
-                    HOUR,
-                )
-                .unwrap_or_default(),
+            keep_confirmed: self.keep_confirmed().unwrap_or_default(),
             postgres: self.postgres(),
         };
 
@@ -89,28 +82,6 @@ impl Resolver<'_> {
         }
 
         archive
-    }
-
-    /// Reads a time span. Earlier releases took it as a bare number of `unit`s under the key
-    /// `legacy`, such as `archive.retention-days`; that form is still accepted.
-    fn time_span(
-        &mut self,
-        setting: &Setting<Duration>,
-        legacy: &Setting<u64>,
-        unit: Duration,
-    ) -> Option<Duration> {
-        if !self.is_set(legacy) {
-            return self.get(setting);
-        }
-
-        let message = format!(
-            "cannot be set together with {}, which replaces it: remove the old setting",
-            setting.path
-        );
-        self.require(!self.is_set(setting), legacy, message);
-
-        let count = u32::try_from(self.get(legacy)?).unwrap_or(u32::MAX);
-        Some(unit * count)
     }
 
     fn postgres(&mut self) -> Option<PostgresConfig> {

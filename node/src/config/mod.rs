@@ -18,6 +18,7 @@ mod node;
 pub mod profile;
 mod profile_variables;
 mod resolve;
+pub(crate) mod retired;
 pub mod sealer;
 pub mod settings;
 pub mod source;

@@ -30,7 +30,7 @@ const HEARTBEATS_PER_LEASE: u32 = 5;
 
 /// The election timers are derived from the heartbeat in whole milliseconds. Below this value they
 /// become equal, and Raft refuses to start.
-const HEARTBEAT_MIN: Duration = Duration::from_millis(4);
+pub(super) const HEARTBEAT_MIN: Duration = Duration::from_millis(4);
 
 /// The allowed range of the lease. A shorter lease would expire between pings. A longer one would
 /// delay key deletions and policy changes, which wait for the lease to expire.
@@ -336,16 +336,9 @@ impl Resolver<'_> {
 
     fn timing(&mut self) -> Timing {
         let section = &TABLE.raft;
-        let mut heartbeat = self.get_or_default(&section.heartbeat);
+        let heartbeat = self.get_or_default(&section.heartbeat);
         let lease = self.get_or_default(&section.lease);
-
-        // The obsolete timers have no effect, but must still be durations.
-        self.get(&section.election_min);
-        self.get(&section.election_max);
-        // Raft's own timers allowed a shorter heartbeat, and such a configuration must still start.
-        if self.get_or_default(&section.election) == "builtin" {
-            heartbeat = heartbeat.max(HEARTBEAT_MIN);
-        }
+        let heartbeat = self.adjust_for_elections(heartbeat);
 
         let message = format!("must lie between {:?} and {:?}", LEASE.start(), LEASE.end());
         self.require(LEASE.contains(&lease), &section.lease, message);

@@ -1,9 +1,9 @@
 //! The text and origin of each key, from the file, the environment and the flags; the later one
 //! wins.
 
-use super::Diagnostics;
 use super::error::{Origin, Problem};
 use super::keys::{self, Directories, KEYS, Key, VARIABLE_PREFIX};
+use super::retired;
 use super::tree::{Tree, Value};
 use consigner_keys::remote::SecretText;
 use consigner_rules::nearest::nearest;
@@ -213,16 +213,11 @@ impl Settings {
             }
         };
 
-        // A name with dots is another spelling of nested names. This is no error, because 0.2.0
-        // wrote such files.
-        if let Some(earlier) = self.by_path.get(key.path).filter(|it| it.texts != texts) {
-            self.warnings.push(format!(
-                "{origin}: {} is set a second time, so its value at {} is ignored: remove one of \
-                 them{}",
-                key.path,
-                earlier.origin,
-                Diagnostics::NOT_STRICT
-            ));
+        if let Some(earlier) = self.by_path.get(key.path)
+            && earlier.texts != texts
+        {
+            let warning = retired::two_spellings_warning(key.path, &earlier.origin, &origin);
+            self.warnings.push(warning);
         }
         self.by_path.insert(key.path, RawValue { texts, origin });
     }

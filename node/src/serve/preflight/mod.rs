@@ -7,7 +7,6 @@
 mod allowlists;
 mod certificates;
 mod logged;
-mod obsolete;
 mod places;
 mod plain_http;
 
@@ -90,7 +89,7 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
     let secrets = load_secrets(&config, user, &mut diagnostics).await;
     places::check(&config, user, &mut diagnostics);
     allowlists::check(&config, &mut diagnostics);
-    obsolete::check(settings, &config, &mut diagnostics);
+    config::retired::warn_about_elections(settings, &config, &mut diagnostics);
     warn_of_limitations(&config, user, &mut diagnostics);
 
     for problem in &mut diagnostics.problems {
