@@ -18,8 +18,8 @@ const SEEN_KEYS_MAX: usize = 3;
 const UNBLOCK: &str = "Stop the other signer, or delete the keys that have moved to it (`consigner keys list` marks \
      those that were seen). Then run `consigner cluster resume`, without --at-epoch";
 
-const SET_CLOCKS: &str = "Check the clocks of the hosts and of the validator client: every vote is refused as ahead \
-     of the cluster's clock. The keys start by themselves once votes come in time.";
+const SET_CLOCKS: &str = "Check the clocks of the hosts and of the validator client: the last vote was refused as \
+     ahead of the cluster's clock. The keys start only after a vote has come in time, so the client must run.";
 
 const MEND_OR_OVERRIDE: &str = "Mend the beacon nodes in the nodes' beacon.url; `consigner cluster status` says what is \
      wrong with them. If you are sure that no other signer has these keys, `consigner cluster resume \
@@ -181,8 +181,17 @@ impl GroupStatus {
         let epoch = group.earliest_start(barred_through, clock, now_ms);
         let start = format_clock_time(clock.epoch_start_ms(epoch).max(now_ms), now_ms);
         let until = format!("{start} (epoch {epoch})");
-        let (state, cure) = if replicated.has_only_early_votes() {
-            (GroupState::Overdue, SET_CLOCKS.to_owned())
+        let early_votes = replicated.early_votes();
+        let (state, cure) = if early_votes.are_coming() {
+            // Early votes move the earliest start with every epoch, so the wait counts from the hold's start.
+            let is_overdue =
+                early_votes.have_held_keys() || group.is_overdue(None, clock.epoch_at(now_ms));
+            let state = if is_overdue {
+                GroupState::Overdue
+            } else {
+                GroupState::Waiting
+            };
+            (state, SET_CLOCKS.to_owned())
         } else if group.is_overdue(barred_through, clock.epoch_at(now_ms)) {
             (GroupState::Overdue, MEND_OR_OVERRIDE.to_owned())
         } else {

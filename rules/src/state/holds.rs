@@ -36,10 +36,10 @@ impl State {
         self.outages.get(&kind).copied()
     }
 
-    /// Whether keys stay held because every vote is refused as ahead of the clock.
+    /// Whether the last votes were refused as ahead of the clock.
     #[must_use]
-    pub const fn has_only_early_votes(&self) -> bool {
-        self.early_votes.have_held_keys()
+    pub const fn early_votes(&self) -> EarlyVotes {
+        self.early_votes
     }
 
     fn kind_of(&self, public_key: &PublicKey) -> KeyKind {

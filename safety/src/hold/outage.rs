@@ -92,8 +92,7 @@ pub fn signs_nothing(
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EarlyVotes {
     run: Option<Run>,
-    last_in_time: Option<Epoch>,
-    /// The epoch in which a vote in time has ended a run that kept the keys held.
+    /// The epoch in which a vote in time has last ended a run.
     mended_in: Option<Epoch>,
 }
 
@@ -130,7 +129,6 @@ impl EarlyVotes {
             },
             Ruling::Safe | Ruling::Refused(Violation::Held(_)) => Self {
                 run: None,
-                last_in_time: Some(current),
                 mended_in: self.bars(current).then_some(current),
             },
             Ruling::Repeat
@@ -157,12 +155,10 @@ impl EarlyVotes {
 
     /// Whether no hold may end in this epoch, because the keys might not show themselves in it.
     ///
-    /// A vote in time in this epoch or the last shows a client that works, whatever another one sends.
+    /// An earlier vote in time excuses no early one: the log cannot tell a second client from a clock that
+    /// has gone wrong since. Nor does a hold end in the epoch of the next vote in time, whose duty is over.
     pub fn bars(self, current: Epoch) -> bool {
-        let has_good_client = self
-            .last_in_time
-            .is_some_and(|epoch| (epoch..=epoch.saturating_add(1)).contains(&current));
-        (self.run.is_some() && !has_good_client) || self.mended_in == Some(current)
+        self.are_coming() || self.mended_in == Some(current)
     }
 
     /// Whether the last vote was early.

@@ -379,22 +379,15 @@ fn early_votes_hold_keys_once_after_the_longest_wait_for_a_duty() {
 }
 
 #[test]
-fn early_votes_bar_each_epoch_unless_another_client_works() {
+fn an_early_vote_bars_each_epoch_through_that_of_the_next_vote_in_time() {
     let barred =
         |rulings: &[(u64, Ruling)]| [5, 6, 7].map(|epoch| after_votes(rulings).bars(epoch));
     assert_eq!(barred(&[(5, Ruling::Safe)]), [false; 3]);
     assert_eq!(barred(&[(5, early())]), [true; 3]);
+    assert_eq!(barred(&[(5, Ruling::Safe), (5, early())]), [true; 3]);
     assert_eq!(
-        barred(&[(5, Ruling::Safe), (5, early())]),
-        [false, false, true]
-    );
-    assert_eq!(
-        barred(&[(5, early()), (5, Ruling::Safe), (5, Ruling::Safe)]),
+        barred(&[(4, early()), (5, Ruling::Safe), (5, Ruling::Safe)]),
         [true, false, false]
-    );
-    assert_eq!(
-        barred(&[(4, Ruling::Safe), (4, early()), (5, Ruling::Safe)]),
-        [false; 3]
     );
 }
 

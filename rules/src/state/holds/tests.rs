@@ -451,7 +451,7 @@ fn no_hold_ends_while_every_vote_is_early() {
         let mut log = Log::new();
         log.vote_early(KEY);
         assert_eq!(first_start(&mut log, ask), start, "{mended_in}");
-        assert_eq!(log.state.has_only_early_votes(), start.is_none());
+        assert_eq!(log.state.early_votes().have_held_keys(), start.is_none());
     }
 }
 
@@ -469,17 +469,19 @@ fn one_early_vote_keeps_the_hold_of_an_import_from_ending() {
 }
 
 #[test]
-fn a_client_that_is_ahead_does_not_prolong_the_hold_of_another_clients_key() {
-    let mut log = Log::new();
-    log.import(SealedKey::shared(OTHER));
-    log.change(HoldChange::Begin(vec![KEY]));
-    log.run_until(101);
-    log.change(HoldChange::Begin(vec![KEY]));
-    let ask = |log: &mut Log, _| {
-        log.vote(KEY);
-        log.vote_early(OTHER);
-    };
-    assert_eq!(first_start(&mut log, ask), Some(104));
+fn a_hold_ends_only_if_the_last_vote_came_in_time() {
+    for (is_last_in_time, start) in [(true, Some(102)), (false, None)] {
+        let mut log = Log::new();
+        log.change(HoldChange::Begin(vec![KEY]));
+        let ask = |log: &mut Log, _| {
+            log.vote(KEY);
+            log.vote_early(KEY);
+            if is_last_in_time {
+                log.vote(KEY);
+            }
+        };
+        assert_eq!(first_start(&mut log, ask), start);
+    }
 }
 
 #[test]
