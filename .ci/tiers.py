@@ -78,6 +78,10 @@ def refuse(faults: Iterable[str]) -> None:
         sys.exit("\n".join(lines))
 
 
+def matches(name: str, patterns: list[str]) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns)
+
+
 def faults_of_form(table: Table) -> Iterator[str]:
     for group in table.groups:
         if group.tier not in TIERS:
