@@ -4,7 +4,6 @@
 //! them. Ignoring `keep-confirmed-hours`, for example, would purge rows early. Their rows stay in
 //! [`TABLE`], which declares every setting.
 
-use super::error::Origin;
 use super::keys::{Key, Setting, TABLE};
 use super::node::HEARTBEAT_MIN;
 use super::resolve::Resolver;
@@ -93,14 +92,4 @@ pub(crate) fn warn_about_elections(
     }
 
     diagnostics.warn(first.path, warning + Diagnostics::NOT_STRICT);
-}
-
-/// The warning for a file that gives a setting two values, one under a name with dots and one under
-/// nested names. It is no error, because 0.2.0 wrote such files.
-pub(super) fn two_spellings_warning(path: &str, ignored: &Origin, used: &Origin) -> String {
-    format!(
-        "{used}: {path} is set a second time, so its value at {ignored} is ignored: remove one of \
-         them{}",
-        Diagnostics::NOT_STRICT
-    )
 }

@@ -1,9 +1,9 @@
 //! The text and origin of each key, from the file, the environment and the flags; the later one
 //! wins.
 
+use super::Diagnostics;
 use super::error::{Origin, Problem};
 use super::keys::{self, Directories, KEYS, Key, VARIABLE_PREFIX};
-use super::retired;
 use super::tree::{Tree, Value};
 use consigner_keys::remote::SecretText;
 use consigner_rules::nearest::nearest;
@@ -216,7 +216,7 @@ impl Settings {
         if let Some(earlier) = self.by_path.get(key.path)
             && earlier.texts != texts
         {
-            let warning = retired::two_spellings_warning(key.path, &earlier.origin, &origin);
+            let warning = two_spellings_warning(key.path, &earlier.origin, &origin);
             self.warnings.push(warning);
         }
         self.by_path.insert(key.path, RawValue { texts, origin });
@@ -355,4 +355,14 @@ fn only_key_with_same_name(path: &str) -> Option<String> {
         .next()
         .is_none()
         .then(|| first_match.path.to_owned())
+}
+
+/// The warning for a file that gives a setting two values, one under a name with dots and one under
+/// nested names. It is no error, because stored files have it.
+fn two_spellings_warning(path: &str, ignored: &Origin, used: &Origin) -> String {
+    format!(
+        "{used}: {path} is set a second time, so its value at {ignored} is ignored: remove one of \
+         them{}",
+        Diagnostics::NOT_STRICT
+    )
 }
