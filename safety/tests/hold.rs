@@ -137,7 +137,7 @@ impl Signer {
             let (outage, holds) = Outage::after_silence(last, silence);
             self.outage = (rule != Rule::NoSum).then_some(outage);
             if holds && self.hold.is_none() {
-                self.begin_hold(rule, HoldCause::of_outage(self.early_votes), now_ms);
+                self.begin_hold(rule, self.early_votes.hold_cause(), now_ms);
             }
         }
 
@@ -146,7 +146,7 @@ impl Signer {
         {
             self.early_votes = early_votes;
             if self.hold.is_none() {
-                self.begin_hold(rule, HoldCause::of_outage(early_votes), now_ms);
+                self.begin_hold(rule, early_votes.hold_cause(), now_ms);
             }
         }
 
@@ -155,7 +155,7 @@ impl Signer {
             let (outage, holds) = Outage::after_report(self.outage, clock(), now_ms);
             self.outage = Some(outage);
             if holds && self.hold.is_none() {
-                self.begin_hold(rule, HoldCause::of_outage(self.early_votes), now_ms);
+                self.begin_hold(rule, self.early_votes.hold_cause(), now_ms);
             }
         } else if let Some(outage) = self.outage.filter(|outage| outage.is_reported()) {
             let floor_target = self.timeline.floor().map(|floor| floor.marks.target);

@@ -255,7 +255,7 @@ impl BatchApplier<'_> {
         let running = validators
             .filter(|(key, validator)| validator.hold.is_none() && self.state.kind_of(key) == kind);
         let keys: Vec<_> = running.map(|(key, _)| *key).collect();
-        self.hold(&keys, HoldCause::of_outage(self.state.early_votes), None);
+        self.hold(&keys, self.state.early_votes.hold_cause(), None);
     }
 
     pub(super) fn hold_all(&mut self, cause: HoldCause, floor: Option<Floor>) {

@@ -37,15 +37,6 @@ pub enum HoldCause {
 }
 
 impl HoldCause {
-    /// Why an outage holds keys. During a run of early votes the clocks may be wrong, whatever has begun the hold.
-    pub const fn of_outage(early_votes: outage::EarlyVotes) -> Self {
-        if early_votes.are_coming() {
-            Self::EarlyVote
-        } else {
-            Self::Outage
-        }
-    }
-
     /// Whether the keys have signed in this cluster before and are returning, as opposed to new
     /// keys.
     const fn is_return(self) -> bool {

@@ -6,7 +6,7 @@
 //! refused as early ([`EarlyVotes`]). Nodes return one by one, so one outage often has parts of the
 //! first two kinds.
 
-use super::{Group, KeyKind};
+use super::{Group, HoldCause, KeyKind};
 use crate::clock::SlotClock;
 use crate::primitives::Epoch;
 use crate::slashing::{AgreedDuty, Floor, Ruling, Violation};
@@ -159,6 +159,16 @@ impl EarlyVotes {
     /// has gone wrong since. Nor does a hold end in the epoch of the next vote in time, whose duty is over.
     pub fn bars(self, current: Epoch) -> bool {
         self.are_coming() || self.mended_in == Some(current)
+    }
+
+    /// The cause of a hold that an outage begins. During a run of early votes the clocks may be wrong, whichever
+    /// kind of outage it is.
+    pub const fn hold_cause(self) -> HoldCause {
+        if self.are_coming() {
+            HoldCause::EarlyVote
+        } else {
+            HoldCause::Outage
+        }
     }
 
     /// Whether the last vote was early.

@@ -393,9 +393,9 @@ fn an_early_vote_bars_each_epoch_through_that_of_the_next_vote_in_time() {
 
 #[test]
 fn an_outage_during_early_votes_has_their_cause() {
-    assert_eq!(HoldCause::of_outage(after_votes(&[])), HoldCause::Outage);
+    assert_eq!(after_votes(&[]).hold_cause(), HoldCause::Outage);
     assert_eq!(
-        HoldCause::of_outage(after_votes(&[(5, early())])),
+        after_votes(&[(5, early())]).hold_cause(),
         HoldCause::EarlyVote
     );
 }
