@@ -18,7 +18,7 @@ const SEEN_KEYS_MAX: usize = 3;
 const UNBLOCK: &str = "Stop the other signer, or delete the keys that have moved to it (`consigner keys list` marks \
      those that were seen). Then run `consigner cluster resume`, without --at-epoch";
 
-const SET_CLOCKS: &str = "Check the clocks of the hosts and of the validator client: the last vote was refused as \
+const SET_CLOCKS: &str = "Check the clocks of the hosts and of the validator client: a recent vote was refused as \
      ahead of the cluster's clock. The keys start only after a vote has come in time, so the client must run.";
 
 const MEND_OR_OVERRIDE: &str = "Mend the beacon nodes in the nodes' beacon.url; `consigner cluster status` says what is \
@@ -182,7 +182,7 @@ impl GroupStatus {
         let start = format_clock_time(clock.epoch_start_ms(epoch).max(now_ms), now_ms);
         let until = format!("{start} (epoch {epoch})");
         let early_votes = replicated.early_votes();
-        let (state, cure) = if early_votes.are_coming() {
+        let (state, cure) = if early_votes.bars(clock.epoch_at(now_ms)) {
             // Early votes move the earliest start with every epoch, so the wait counts from the hold's start.
             let is_overdue =
                 early_votes.have_held_keys() || group.is_overdue(None, clock.epoch_at(now_ms));

@@ -86,7 +86,7 @@ impl State {
             .outage(self.kind_of(public_key))
             .and_then(|outage| outage.barred_through(clock, now_ms));
         let current = clock.epoch_at(now_ms);
-        let by_early_votes = self.early_votes.bars(current).then_some(current);
+        let by_early_votes = self.early_votes.barred_through(current);
         by_outage
             .max(by_early_votes)
             .max(floor.map(|floor| floor.marks.target))

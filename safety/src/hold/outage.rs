@@ -92,7 +92,7 @@ pub fn signs_nothing(
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EarlyVotes {
     run: Option<Run>,
-    /// The epoch in which a vote in time has last ended a run.
+    /// The epoch of the vote in time that has last ended a run.
     mended_in: Option<Epoch>,
 }
 
@@ -118,9 +118,9 @@ impl EarlyVotes {
         clock: SlotClock,
         newest_ms: u64,
     ) -> Self {
-        if !matches!(duty, AgreedDuty::Attestation { .. }) {
+        let AgreedDuty::Attestation { target_epoch, .. } = *duty else {
             return self;
-        }
+        };
         let current = clock.epoch_at(newest_ms);
         match ruling {
             Ruling::Refused(Violation::AboveCeiling(_)) => Self {
@@ -129,7 +129,11 @@ impl EarlyVotes {
             },
             Ruling::Safe | Ruling::Refused(Violation::Held(_)) => Self {
                 run: None,
-                mended_in: self.bars(current).then_some(current),
+                // The ceiling lets a vote pass just before its epoch, of which earlier ones were refused.
+                mended_in: self
+                    .run
+                    .map(|_| current.max(target_epoch))
+                    .or(self.mended_in),
             },
             Ruling::Repeat
             | Ruling::Refused(_)
@@ -158,7 +162,15 @@ impl EarlyVotes {
     /// An earlier vote in time excuses no early one: the log cannot tell a second client from a clock that
     /// has gone wrong since. Nor does a hold end in the epoch of the next vote in time, whose duty is over.
     pub fn bars(self, current: Epoch) -> bool {
-        self.are_coming() || self.mended_in == Some(current)
+        self.barred_through(current) >= Some(current)
+    }
+
+    /// The last epoch that it bars, or has barred. A later one than the next comes from a clock that was ahead.
+    pub fn barred_through(self, current: Epoch) -> Option<Epoch> {
+        let mended_in = self
+            .mended_in
+            .filter(|epoch| *epoch <= current.saturating_add(1));
+        mended_in.max(self.are_coming().then_some(current))
     }
 
     /// The cause of a hold that an outage begins. During a run of early votes the clocks may be wrong, whichever

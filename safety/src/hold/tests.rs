@@ -392,6 +392,16 @@ fn an_early_vote_bars_each_epoch_through_that_of_the_next_vote_in_time() {
 }
 
 #[test]
+fn a_vote_just_before_its_epoch_bars_that_epoch_too() {
+    let votes = after_votes(&[(1, early()), (1, Ruling::Safe)]);
+    assert_eq!(
+        [0, 1, 2, 3].map(|epoch| votes.bars(epoch)),
+        [false, true, true, false]
+    );
+    assert_eq!(votes.barred_through(9), Some(2));
+}
+
+#[test]
 fn an_outage_during_early_votes_has_their_cause() {
     assert_eq!(after_votes(&[]).hold_cause(), HoldCause::Outage);
     assert_eq!(
