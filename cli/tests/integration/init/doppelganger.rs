@@ -526,7 +526,7 @@ async fn a_vote_ahead_of_the_clock_starts_a_hold_only_if_none_is_signed_after_it
     // Epochs this short count as 12 s each, so a wrong hold would come after six of them.
     for _ in 0..8 {
         watched.assert_votes_until(key, cluster.epoch() + 1).await;
-        let duty = cluster.vote(early, cluster.epoch() + 2, 1);
+        let duty = cluster.vote(early, cluster.epoch() + 100, 1);
         let answer = patiently(&cluster.validator(2), &duty).await;
         assert!(matches!(answer, Signed::Refused(_)), "{answer:?}");
     }
@@ -543,10 +543,12 @@ async fn a_vote_ahead_of_the_clock_starts_a_hold_only_if_none_is_signed_after_it
     let client = cluster.validator(if killed == "node1" { 2 } else { 1 });
     let last = cluster.epoch() + 5;
     while cluster.epoch() < last {
-        let answer = patiently(&client, &cluster.vote(early, cluster.epoch() + 2, 1)).await;
+        let answer = patiently(&client, &cluster.vote(early, cluster.epoch() + 100, 1)).await;
         assert!(matches!(answer, Signed::Refused(_)), "{answer:?}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+    // A slow failover begins the hold before the early votes have lasted long enough for the alarm.
+    cluster.until_status_says("has held 2 validators").await;
     assert_says(
         &cluster.site.ends(3, STATUS),
         &["has held 2 validators", "Check the clocks of the hosts"],
