@@ -50,7 +50,8 @@ impl MembershipChanger {
     pub(super) async fn step_down<T>(&self) -> Result<T, MembershipError> {
         let node = self.consensus.node_id;
 
-        // A voter that has just been added may not lead until it has opened its keys.
+        // A voter that has just been added may not lead until it has opened its keys. It does not announce
+        // that, so it is asked again after a pause.
         let deadline = Instant::now() + HAND_OVER_TIMEOUT;
         let result = loop {
             match self.handover.hand_over(None, HAND_OVER_TIMEOUT).await {

@@ -545,6 +545,7 @@ async fn a_vote_ahead_of_the_clock_starts_a_hold_only_if_none_is_signed_after_it
     while cluster.epoch() < last {
         let answer = patiently(&client, &cluster.vote(early, cluster.epoch() + 100, 1)).await;
         assert!(matches!(answer, Signed::Refused(_)), "{answer:?}");
+        // This only paces the client. The loop waits for the epoch.
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     // A slow failover begins the hold before the early votes have lasted long enough for the alarm.
