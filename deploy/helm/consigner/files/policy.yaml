@@ -1,1 +1,1 @@
-../../../../cli/src/init/policy.yaml
+../../../../operator/directory/src/templates/policy.yaml
