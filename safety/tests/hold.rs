@@ -199,7 +199,7 @@ impl Signer {
         let by_outage = self
             .outage
             .and_then(|outage| outage.barred_through(clock(), now_ms));
-        let is_barred = rule != Rule::NoEarlyBar && self.early_votes.bars(slot / SLOTS);
+        let is_barred = rule != Rule::NoEarlyBar && self.early_votes.keeps_holds_in(slot / SLOTS);
         let by_early_votes = is_barred.then_some(slot / SLOTS);
         let barred_through = by_outage
             .max(by_early_votes)

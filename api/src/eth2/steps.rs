@@ -234,7 +234,15 @@ fn with_advice(mut error: ApiError, key: &PublicKey, app: &App) -> ApiError {
         } else {
             Some(app.cluster.read(|state| {
                 let barred_through = state.barred_through(key, clock, now_ms);
-                GroupStatus::waiting(state, hold.group, 1, barred_through, clock, now_ms).cure
+                GroupStatus::waiting(
+                    state.early_votes(),
+                    hold.group,
+                    1,
+                    barred_through,
+                    clock,
+                    now_ms,
+                )
+                .cure
             }))
         };
     }

@@ -2,6 +2,7 @@
 
 use consigner_base::time::format_clock_time;
 use consigner_rules::clock::SlotClock;
+use consigner_rules::hold::outage::EarlyVotes;
 use consigner_rules::hold::protection::Wish;
 use consigner_rules::hold::{Group, HoldState};
 use consigner_rules::{Epoch, PublicKey, State};
@@ -19,7 +20,8 @@ const UNBLOCK: &str = "Stop the other signer, or delete the keys that have moved
      those that were seen). Then run `consigner cluster resume`, without --at-epoch";
 
 const SET_CLOCKS: &str = "Check the clocks of the hosts and of the validator client: a recent vote was refused as \
-     ahead of the cluster's clock. The keys start only after a vote has come in time, so the client must run.";
+     ahead of the cluster's clock. The keys start only after a vote has come in time, so the client must run. If you are sure \
+     that no other signer has these keys, `consigner cluster resume --no-other-signer` ends the hold.";
 
 const MEND_OR_OVERRIDE: &str = "Mend the beacon nodes in the nodes' beacon.url; `consigner cluster status` says what is \
      wrong with them. If you are sure that no other signer has these keys, `consigner cluster resume \
@@ -135,7 +137,7 @@ impl HoldsStatus {
                 GroupStatus::blocked(group, &members, status.is_on)
             } else {
                 GroupStatus::waiting(
-                    state,
+                    state.early_votes(),
                     group,
                     members.count,
                     members.barred_through,
@@ -171,7 +173,7 @@ impl GroupStatus {
     /// For so many keys that are not blocked, given their [`State::barred_through`].
     #[must_use]
     pub fn waiting(
-        replicated: &State,
+        early_votes: EarlyVotes,
         group: Group,
         keys: u64,
         barred_through: Option<Epoch>,
@@ -181,18 +183,17 @@ impl GroupStatus {
         let epoch = group.earliest_start(barred_through, clock, now_ms);
         let start = format_clock_time(clock.epoch_start_ms(epoch).max(now_ms), now_ms);
         let until = format!("{start} (epoch {epoch})");
-        let early_votes = replicated.early_votes();
-        let (state, cure) = if early_votes.bars(clock.epoch_at(now_ms)) {
+        let current = clock.epoch_at(now_ms);
+        let (state, cure) = if early_votes.keeps_holds_in(current) {
             // Early votes move the earliest start with every epoch, so the wait counts from the hold's start.
-            let is_overdue =
-                early_votes.have_held_keys() || group.is_overdue(None, clock.epoch_at(now_ms));
+            let is_overdue = early_votes.have_held_keys() || group.is_overdue(None, current);
             let state = if is_overdue {
                 GroupState::Overdue
             } else {
                 GroupState::Waiting
             };
             (state, SET_CLOCKS.to_owned())
-        } else if group.is_overdue(barred_through, clock.epoch_at(now_ms)) {
+        } else if group.is_overdue(barred_through, current) {
             (GroupState::Overdue, MEND_OR_OVERRIDE.to_owned())
         } else {
             let cure = format!(
@@ -244,5 +245,58 @@ impl GroupStatus {
             ),
             cure: format!("{UNBLOCK}, and {effect}."),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consigner_rules::hold::HoldCause;
+    use consigner_rules::slashing::Floor;
+    use consigner_rules::{AgreedDuty, Ruling, Violation};
+
+    const EPOCH_MS: u64 = 384_000;
+
+    /// Of a group that is held since epoch 100, after an early vote and one in time in epoch 110.
+    fn status_in(current: Epoch) -> GroupStatus {
+        let clock = SlotClock::new(0, 12_000, 32).unwrap();
+        let vote = AgreedDuty::Attestation {
+            source_epoch: 109,
+            target_epoch: 110,
+        };
+        let rulings = [
+            Ruling::Refused(Violation::AboveCeiling(Floor::default())),
+            Ruling::Safe,
+        ];
+        let votes = rulings.iter().fold(EarlyVotes::default(), |votes, ruling| {
+            votes.after_ruling((&vote, ruling), clock, 110 * EPOCH_MS)
+        });
+        let group = Group {
+            since: 100,
+            cause: HoldCause::Outage,
+        };
+        GroupStatus::waiting(
+            votes,
+            group,
+            1,
+            votes.barred_through(current),
+            clock,
+            current * EPOCH_MS,
+        )
+    }
+
+    #[test]
+    fn a_hold_stays_overdue_between_early_votes() {
+        let status = status_in(110);
+        assert_eq!(
+            (status.state, status.cure.as_str()),
+            (GroupState::Overdue, SET_CLOCKS)
+        );
+    }
+
+    #[test]
+    fn the_wait_counts_anew_after_early_votes() {
+        assert_eq!(status_in(111).state, GroupState::Waiting);
+        assert_eq!(status_in(115).cure, MEND_OR_OVERRIDE);
     }
 }

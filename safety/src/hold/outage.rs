@@ -93,7 +93,7 @@ pub fn signs_nothing(
 pub struct EarlyVotes {
     run: Option<Run>,
     /// The epoch of the vote in time that has last ended a run.
-    mended_in: Option<Epoch>,
+    run_ended_in: Option<Epoch>,
 }
 
 /// Early votes, with none in time after them. Only such a vote or the operator ends a run: a pause of the
@@ -130,10 +130,10 @@ impl EarlyVotes {
             Ruling::Safe | Ruling::Refused(Violation::Held(_)) => Self {
                 run: None,
                 // The ceiling lets a vote pass just before its epoch, of which earlier ones were refused.
-                mended_in: self
+                run_ended_in: self
                     .run
                     .map(|_| current.max(target_epoch))
-                    .or(self.mended_in),
+                    .or(self.run_ended_in),
             },
             Ruling::Repeat
             | Ruling::Refused(_)
@@ -161,22 +161,24 @@ impl EarlyVotes {
     ///
     /// An earlier vote in time excuses no early one: the log cannot tell a second client from a clock that
     /// has gone wrong since. Nor does a hold end in the epoch of the next vote in time, whose duty is over.
-    pub fn bars(self, current: Epoch) -> bool {
+    pub fn keeps_holds_in(self, current: Epoch) -> bool {
         self.barred_through(current) >= Some(current)
     }
 
-    /// The last epoch that it bars, or has barred. A later one than the next comes from a clock that was ahead.
+    /// The last epoch in which early votes keep holds from ending, or have done so.
+    ///
+    /// A stored epoch beyond the next one is ignored, because it comes from a clock that was ahead.
     pub fn barred_through(self, current: Epoch) -> Option<Epoch> {
-        let mended_in = self
-            .mended_in
+        let run_ended_in = self
+            .run_ended_in
             .filter(|epoch| *epoch <= current.saturating_add(1));
-        mended_in.max(self.are_coming().then_some(current))
+        run_ended_in.max(self.last_was_early().then_some(current))
     }
 
     /// The cause of a hold that an outage begins. During a run of early votes the clocks may be wrong, whichever
     /// kind of outage it is.
     pub const fn hold_cause(self) -> HoldCause {
-        if self.are_coming() {
+        if self.last_was_early() {
             HoldCause::EarlyVote
         } else {
             HoldCause::Outage
@@ -184,7 +186,7 @@ impl EarlyVotes {
     }
 
     /// Whether the last vote was early.
-    pub const fn are_coming(self) -> bool {
+    pub const fn last_was_early(self) -> bool {
         self.run.is_some()
     }
 

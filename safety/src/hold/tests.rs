@@ -352,7 +352,7 @@ fn only_a_vote_in_time_ends_a_run_of_early_ones() {
     let held = Ruling::Refused(Violation::Held(Hold::waiting(IMPORTED)));
     for (ruling, goes_on) in [(Ruling::Safe, false), (held, false), (Ruling::Repeat, true)] {
         assert_eq!(
-            after_votes(&[(5, early()), (6, ruling)]).are_coming(),
+            after_votes(&[(5, early()), (6, ruling)]).last_was_early(),
             goes_on
         );
     }
@@ -380,8 +380,9 @@ fn early_votes_hold_keys_once_after_the_longest_wait_for_a_duty() {
 
 #[test]
 fn an_early_vote_bars_each_epoch_through_that_of_the_next_vote_in_time() {
-    let barred =
-        |rulings: &[(u64, Ruling)]| [5, 6, 7].map(|epoch| after_votes(rulings).bars(epoch));
+    let barred = |rulings: &[(u64, Ruling)]| {
+        [5, 6, 7].map(|epoch| after_votes(rulings).keeps_holds_in(epoch))
+    };
     assert_eq!(barred(&[(5, Ruling::Safe)]), [false; 3]);
     assert_eq!(barred(&[(5, early())]), [true; 3]);
     assert_eq!(barred(&[(5, Ruling::Safe), (5, early())]), [true; 3]);
@@ -395,7 +396,7 @@ fn an_early_vote_bars_each_epoch_through_that_of_the_next_vote_in_time() {
 fn a_vote_just_before_its_epoch_bars_that_epoch_too() {
     let votes = after_votes(&[(1, early()), (1, Ruling::Safe)]);
     assert_eq!(
-        [0, 1, 2, 3].map(|epoch| votes.bars(epoch)),
+        [0, 1, 2, 3].map(|epoch| votes.keeps_holds_in(epoch)),
         [false, true, true, false]
     );
     assert_eq!(votes.barred_through(9), Some(2));

@@ -209,7 +209,7 @@ impl<'a> Watcher<'a> {
             }
             Conclusion::End(watched) => {
                 self.signer.end_hold(group, watched).await?;
-                tracing::info!(held = known.len(), since, %cause, watched, "no beacon node has seen the held keys; they start unless a floor or an outage reaches into this epoch");
+                tracing::info!(held = known.len(), since, %cause, watched, "no beacon node has seen the held keys; they start unless a floor, an outage or an early vote reaches into this epoch");
             }
         }
         Ok(())

@@ -440,9 +440,9 @@ fn first_start(log: &mut Log, ask: impl Fn(&mut Log, u64)) -> Option<u64> {
 #[test]
 fn no_hold_ends_while_every_vote_is_early() {
     // The key is held in epoch 103. After a vote in time, it starts in the next odd epoch.
-    for (mended_in, start) in [(108, Some(109)), (109, Some(111)), (120, None)] {
+    for (run_ended_in, start) in [(108, Some(109)), (109, Some(111)), (120, None)] {
         let ask = |log: &mut Log, epoch| {
-            if epoch < mended_in {
+            if epoch < run_ended_in {
                 log.vote_early(KEY);
             } else {
                 log.vote(KEY);
@@ -450,7 +450,7 @@ fn no_hold_ends_while_every_vote_is_early() {
         };
         let mut log = Log::new();
         log.vote_early(KEY);
-        assert_eq!(first_start(&mut log, ask), start, "{mended_in}");
+        assert_eq!(first_start(&mut log, ask), start, "{run_ended_in}");
         assert_eq!(log.state.early_votes().have_held_keys(), start.is_none());
     }
 }
