@@ -54,8 +54,9 @@ impl MembershipChanger {
         // that, so it is asked again after a pause.
         let deadline = Instant::now() + HAND_OVER_TIMEOUT;
         let result = loop {
-            match self.handover.hand_over(None, HAND_OVER_TIMEOUT).await {
-                Err(TransferError::Refused) if Instant::now() < deadline => {
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            match self.handover.hand_over(None, time_left).await {
+                Err(TransferError::Refused) if Instant::now() + 2 * REFUSAL_PAUSE < deadline => {
                     tokio::time::sleep(REFUSAL_PAUSE).await;
                 }
                 result => break result,
