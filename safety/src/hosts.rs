@@ -165,9 +165,88 @@ pub fn may_form(formation: Formation, is_ordered: bool, founders: &[Founder]) ->
     }
 }
 
+/// The revision of the directory that a machine was last given, compared with this copy's revisions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GivenRevision {
+    /// It records none, and has no node of another cluster.
+    Unrecorded,
+    Latest,
+    /// An earlier one of this copy, or anything of another cluster.
+    Superseded,
+    /// One of this cluster that this copy lacks, so another copy has made it.
+    Unknown,
+}
+
+/// Why a copy of the directory must not reach the machines: it could bring back a revoked certificate, or
+/// take away a master key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outdated {
+    ByRevision,
+    ByFile,
+}
+
+impl GivenRevision {
+    /// `has_newer_file` says that the machine has a revocation list or a master key that this copy lacks.
+    /// That proves nothing if this copy has moved on since, because it may have dropped the key.
+    pub const fn outdates_copy(self, has_newer_file: bool) -> Option<Outdated> {
+        match self {
+            Self::Unknown => Some(Outdated::ByRevision),
+            Self::Unrecorded | Self::Latest if has_newer_file => Some(Outdated::ByFile),
+            Self::Unrecorded | Self::Latest | Self::Superseded => None,
+        }
+    }
+}
+
+/// Whether a run that has locked so many of the members' hosts is the only one. Two runs meet at a lock
+/// only if each has reached a majority.
+pub fn excludes_other_runs(reached: usize, members: usize) -> bool {
+    reached >= majority(members)
+}
+
+/// Whether the files of a node that was set aside before must make room, before another is set aside.
+///
+/// A node's configuration is moved first, and its data last. So old data beside no configuration belongs
+/// to a move that was interrupted, and is to be finished. Beside a configuration, it is an earlier node's:
+/// a node was installed since, or the operator went back.
+pub const fn has_earlier_node_aside(has_configuration: bool, has_old_data: bool) -> bool {
+    has_configuration && has_old_data
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_newer_copy_outdates_this_one() {
+        let verdicts =
+            |given: GivenRevision| [false, true].map(|is_newer| given.outdates_copy(is_newer));
+        assert_eq!(
+            verdicts(GivenRevision::Unknown),
+            [Some(Outdated::ByRevision); 2]
+        );
+        assert_eq!(
+            verdicts(GivenRevision::Latest),
+            [None, Some(Outdated::ByFile)]
+        );
+        assert_eq!(
+            verdicts(GivenRevision::Unrecorded),
+            [None, Some(Outdated::ByFile)]
+        );
+        assert_eq!(verdicts(GivenRevision::Superseded), [None; 2]);
+    }
+
+    #[test]
+    fn half_of_the_hosts_exclude_no_run() {
+        assert!(
+            !excludes_other_runs(2, 4) && excludes_other_runs(3, 4) && excludes_other_runs(2, 3)
+        );
+    }
+
+    #[test]
+    fn an_interrupted_move_is_finished_in_place() {
+        assert!(has_earlier_node_aside(true, true));
+        assert!(!has_earlier_node_aside(false, true) && !has_earlier_node_aside(true, false));
+    }
 
     #[test]
     fn a_node_stops_only_if_quorum_and_holders_remain() {

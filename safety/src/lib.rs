@@ -21,6 +21,7 @@ pub mod primitives;
 pub mod proposal;
 pub mod quorum;
 pub mod restore;
+pub mod resume;
 pub mod slashing;
 pub mod succession;
 pub mod threshold;

@@ -1,5 +1,7 @@
 //! What a restore may conclude from the remains of a cluster, and when it may be taken back.
 
+pub mod sources;
+
 use crate::primitives::ClusterId;
 use crate::quorum::majority;
 use crate::timeline::LONG_GAP_MS;

@@ -1,0 +1,136 @@
+//! Which backups and old disks a restore takes its keys from, and whose deletions it heeds.
+//!
+//! A key that was deleted may sign elsewhere by now. So a restore that prefers an older source, or leaves
+//! one unread, can bring such a key back beside its new signer.
+
+use super::Clearance;
+
+/// How recently the cluster of a source has run. The greatest is the one to restore.
+///
+/// The nodes of a cluster that was replaced may have come back and run on, so its time counts only
+/// among clusters that are alike in that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Recency {
+    /// No later cluster is known to have signed in its place.
+    pub is_current: bool,
+    pub newest_ms: u64,
+}
+
+/// The source whose cluster is restored. If that cluster was restored itself, it has what it was restored
+/// from. The sources of all other clusters give only their deletions.
+pub fn choose<T>(sources: impl Iterator<Item = T>, recency: impl Fn(&T) -> Recency) -> Option<T> {
+    sources.max_by_key(recency)
+}
+
+/// Whether a restore may go on with this backup.
+///
+/// A backup of another cluster than the chosen one may have deletions that the chosen one lacks, and the
+/// reverse. Only if an earlier restore has used this very backup is it known to be the older.
+pub const fn may_use_backup(is_of_chosen_cluster: bool, was_restored_from: bool) -> bool {
+    is_of_chosen_cluster || was_restored_from
+}
+
+/// Whose deletions still keep a key out, once the first node is restored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HeededDeletions {
+    /// Those of the sources that [`choose`] takes now.
+    pub of_chosen_sources: bool,
+    /// Those of every source that has turned up since the first node was restored.
+    pub of_late_sources: bool,
+}
+
+impl HeededDeletions {
+    /// A deletion counts until the key has started. A whole key starts with the resume, and a threshold
+    /// key with the repair. After that, only the operator knows whether it was imported again.
+    pub const fn at(is_resumed: bool, awaits_repair: bool) -> Self {
+        Self {
+            of_chosen_sources: !is_resumed,
+            of_late_sources: awaits_repair,
+        }
+    }
+}
+
+/// What is seen of a host that the operator says is switched off.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sight {
+    Silent,
+    /// It answers, but cannot be looked at, as when the login is refused.
+    Unreadable,
+    Seen {
+        clearance: Clearance,
+        has_old_disk: bool,
+    },
+}
+
+impl Sight {
+    /// Whether that word alone would keep the restore from an old disk, which may record deletions.
+    pub fn skips_disk(self, is_disk_ignored: bool) -> bool {
+        let may_have_disk = match self {
+            Self::Silent => false,
+            Self::Unreadable => true,
+            Self::Seen {
+                clearance,
+                has_old_disk,
+            } => clearance == Clearance::SetAside && has_old_disk,
+        };
+        may_have_disk && !is_disk_ignored
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replaced_cluster_is_the_last_choice() {
+        let chosen = |sources: &[(bool, u64)]| {
+            choose(sources.iter().copied(), |&(is_current, newest_ms)| {
+                Recency {
+                    is_current,
+                    newest_ms,
+                }
+            })
+        };
+        assert_eq!(chosen(&[(true, 1), (false, 9), (true, 2)]), Some((true, 2)));
+        assert_eq!(chosen(&[(false, 9), (false, 1)]), Some((false, 9)));
+        assert_eq!(chosen(&[]), None);
+    }
+
+    #[test]
+    fn another_clusters_backup_must_be_known() {
+        assert!(may_use_backup(true, false) && may_use_backup(false, true));
+        assert!(!may_use_backup(false, false));
+    }
+
+    #[test]
+    fn deletions_count_until_a_key_starts() {
+        let heeded = |is_resumed, awaits_repair| {
+            let heeded = HeededDeletions::at(is_resumed, awaits_repair);
+            [heeded.of_chosen_sources, heeded.of_late_sources]
+        };
+        assert_eq!(heeded(false, false), [true, false]);
+        assert_eq!(heeded(true, true), [false, true]);
+        assert_eq!(heeded(true, false), [false, false]);
+    }
+
+    #[test]
+    fn only_the_operator_leaves_a_disk_unread() {
+        let seen = |clearance, has_old_disk| Sight::Seen {
+            clearance,
+            has_old_disk,
+        };
+        for (sight, skips) in [
+            (Sight::Silent, false),
+            (Sight::Unreadable, true),
+            (seen(Clearance::SetAside, true), true),
+            (seen(Clearance::SetAside, false), false),
+            (seen(Clearance::Restored, true), false),
+        ] {
+            assert_eq!(
+                [false, true].map(|is_ignored| sight.skips_disk(is_ignored)),
+                [skips, false],
+                "{sight:?}"
+            );
+        }
+    }
+}
