@@ -20,8 +20,8 @@ const UNBLOCK: &str = "Stop the other signer, or delete the keys that have moved
      those that were seen). Then run `consigner cluster resume`, without --at-epoch";
 
 const SET_CLOCKS: &str = "Check the clocks of the hosts and of the validator client: a recent vote was refused as \
-     ahead of the cluster's clock. The keys start only after a vote has come in time, so the client must run. If you are sure \
-     that no other signer has these keys, `consigner cluster resume --no-other-signer` ends the hold.";
+     ahead of the cluster's clock. The keys start only after a vote has come in time, so the client must run. If you are \
+     sure that no other signer has these keys, `consigner cluster resume --no-other-signer` ends the hold.";
 
 const MEND_OR_OVERRIDE: &str = "Mend the beacon nodes in the nodes' beacon.url; `consigner cluster status` says what is \
      wrong with them. If you are sure that no other signer has these keys, `consigner cluster resume \

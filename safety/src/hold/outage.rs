@@ -146,7 +146,7 @@ impl EarlyVotes {
     /// What to remember if the running keys must be held now, which is once in a run.
     ///
     /// The votes of a running key are less than two epochs apart, so a client with a wrong clock gets no
-    /// other client's key held.
+    /// other client's key held while that key signs. A key under a floor is silent, and its votes prove nothing.
     pub fn holding_keys(self, clock: SlotClock, newest_ms: u64) -> Option<Self> {
         let Some(Run::Begun { at_ms }) = self.run else {
             return None;
