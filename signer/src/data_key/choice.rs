@@ -8,9 +8,6 @@
 use consigner_status::{DataKeyHealth, Description, Sealing};
 use std::collections::BTreeMap;
 
-/// The prefix of [`consigner_keys::Keyholder::unavailable_reason`].
-const NO_KEYHOLDER: &str = "no keyholder";
-
 /// A data key of the cluster.
 #[derive(Debug, Clone)]
 pub(super) struct DataKeyUsage {
@@ -217,6 +214,7 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
         return not_received();
     };
 
+    // A member without its keyholder signs nothing, so treat it like a member that is down.
     if let Some(reason) = &sealing.keyholder_error {
         return Some(Obstacle::Unknown(reason.clone()));
     }
@@ -228,12 +226,6 @@ fn obstacle(member: &Result<Description, String>, data_key: &DataKeyUsage) -> Op
 
     if *open {
         error.clone().map(Obstacle::Lapsed)
-    } else if let Some(reason) = error
-        .as_ref()
-        .filter(|reason| reason.starts_with(NO_KEYHOLDER))
-    {
-        // A member without its keyholder signs nothing, so treat it like a member that is down.
-        Some(Obstacle::Unknown(reason.clone()))
     } else {
         Some(error.clone().map_or(Obstacle::Opening, Obstacle::Closed))
     }
