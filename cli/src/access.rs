@@ -229,9 +229,3 @@ fn describe_missing_options(keys: &[&str]) -> String {
         options.collect::<Vec<_>>().join(", ")
     )
 }
-
-/// The node's clock when it answered, in whole seconds.
-pub(crate) fn answered_at(answer: &consigner_client::Answer) -> Option<std::time::SystemTime> {
-    let date = answer.response.headers.get(http::header::DATE)?;
-    httpdate::parse_http_date(date.to_str().ok()?).ok()
-}

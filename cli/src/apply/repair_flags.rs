@@ -30,8 +30,8 @@ impl RepairFlags {
         let matches = command.try_get_matches_from(&self.words).map_err(usage)?;
         RepairArgs::from_arg_matches(&matches)
             .map_err(usage)?
-            .check_sources()
-            .map_err(usage)
+            .request()
+            .map(drop)
     }
 }
 

@@ -4,10 +4,10 @@
 //! watermarks before  <=  maxima of the archive and of the rows after it  <=  watermarks after
 //! ```
 
-use crate::history::maxima::{Maxima, parse_field, parse_file};
 use consigner_base::error::{Context as _, Result};
 use consigner_client::records::{self, KeySelection};
 use consigner_client::{CallError, ClusterClient, archive};
+use consigner_operator_keys::history::maxima::{Maxima, parse_field, parse_file};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_wire::File;
 use serde::Serialize;
@@ -94,7 +94,7 @@ impl LiveCluster {
 
         let complete_from = self.add_newer_rows(after, &mut archived).await?;
         let current_watermarks = fetch_watermarks(&self.client).await?;
-        comparison.validators = current_watermarks.len();
+        comparison.validators = current_watermarks.validator_count();
         comparison.invented = archived
             .describe_higher_than(&current_watermarks, "in the archive, in the cluster")
             .take(LISTED_MAX)

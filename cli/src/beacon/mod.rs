@@ -1,16 +1,10 @@
 //! What commands ask beacon nodes: the justified epoch for a floor, and about exits. Whether a key signs
 //! elsewhere is for the cluster's nodes to ask.
 
-mod chain;
 pub(crate) mod exits;
 
-use crate::exit::CommandResult;
-use chain::Chain;
 use clap::Args;
-use consigner_base::error::{Context as _, Result};
-use consigner_beacon::BeaconNode;
-use consigner_client::ClusterClient;
-use consigner_rules::Epoch;
+use consigner_cluster::beacons::Justification;
 
 pub(crate) const HOW_TO_NAME: &str =
     "name yours once with `consigner init update --beacon-url`, or in CONSIGNER_BEACON_URL";
@@ -29,54 +23,18 @@ pub(crate) struct JustifiedArgs {
 }
 
 /// The flag that reads the justified epoch from the chain.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 pub(crate) struct BeaconArgs {
     /// Read the justified epoch from these beacon nodes (comma-separated), which must all answer
     #[arg(long, value_name = "URL", value_delimiter = ',')]
-    beacon_url: Vec<String>,
+    pub(crate) beacon_url: Vec<String>,
 }
 
-impl BeaconArgs {
-    /// Checks that each beacon node is at the head of the cluster's chain.
-    pub(crate) async fn connect(&self, client: &ClusterClient) -> CommandResult<Beacons> {
-        if self.beacon_url.is_empty() {
-            return Ok(Beacons(None));
+impl JustifiedArgs {
+    pub(crate) const fn justification(self) -> Justification {
+        Justification {
+            justified_epoch: self.justified_epoch,
+            allow_lower_source: self.allow_lower_source,
         }
-
-        let connecting = async {
-            let nodes = self.beacon_url.iter().map(|url| BeaconNode::new(url));
-            let nodes = nodes.collect::<Result<Vec<_>>>()?;
-            let chain = Chain::of(client).await?;
-            for node in &nodes {
-                chain.check(node).await?;
-            }
-            Result::Ok(Beacons(Some((chain, nodes))))
-        };
-        Ok(connecting.await.context("nothing was changed")?)
-    }
-}
-
-/// The beacon nodes of one command, which may be none.
-pub(crate) struct Beacons(Option<(Chain, Vec<BeaconNode>)>);
-
-impl Beacons {
-    pub(crate) const fn are_named(&self) -> bool {
-        self.0.is_some()
-    }
-
-    /// The source for a floor that is set now.
-    pub(crate) async fn justified(&self) -> Result<Option<Epoch>> {
-        let Some((chain, nodes)) = &self.0 else {
-            return Ok(None);
-        };
-        Ok(Some(chain.justified(nodes).await?))
-    }
-
-    /// The justified epoch, if the chain has stalled.
-    pub(crate) async fn stalled_at(&self) -> Result<Option<Epoch>> {
-        let Some((chain, nodes)) = &self.0 else {
-            return Ok(None);
-        };
-        chain.stalled_at(nodes).await
     }
 }

@@ -6,14 +6,12 @@ use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::progress::format_duration;
 use clap::Args;
-use consigner_base::durable;
 use consigner_base::time::format_ms;
-use consigner_client::{CallError, ClusterClient};
-use consigner_wire::{
-    CreateJoinToken, Data, JoinTokenEntry, NewJoinToken, RevokeToken, TokenRevoked, path,
-};
+use consigner_client::ClusterClient;
+use consigner_cluster::members::{create_join_token, revoke_join_token};
+use consigner_wire::{Data, JoinTokenEntry, NewJoinToken, path};
 use serde_json::json;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[derive(Debug, Args)]
@@ -55,7 +53,7 @@ pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
     }
 
     if let Some(id) = &args.revoke {
-        let status = revoke(&client, id).await?.status;
+        let status = revoke_join_token(&client, id).await?.status;
         if !args
             .access
             .print_if_json(&json!({"id": id, "status": status}))
@@ -80,12 +78,7 @@ pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
 }
 
 async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> CommandResult {
-    let request = CreateJoinToken {
-        node,
-        expires_in_s: args.expires.as_secs(),
-    };
-    let created: NewJoinToken = client.post(path::JOIN_TOKENS, &request).await?;
-
+    let created = create_join_token(client, node, args.expires, args.to.as_deref()).await?;
     let NewJoinToken {
         id,
         token,
@@ -100,31 +93,23 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
         return Ok(Exit::Done);
     };
 
-    if let Err(error) = durable::create(file, format!("{}\n", token.0).as_bytes(), durable::SECRET)
-    {
-        output::stderr_line(&format!("{}: {error}", file.display()));
-        // The secret could not be saved, so the token is useless; revoke it.
-        revoke(client, id).await?;
-        return Ok(Exit::Failed);
-    }
-
     if !args
         .access
         .print_if_json(&json!({"id": id, "node": node, "expires_ms": expires_ms, "file": file}))
     {
-        let expires = format_ms(*expires_ms);
-        output::line(&format!(
-            "join token {id} for node {node} is in {}; it expires {expires}",
-            file.display()
-        ));
+        output::line(&describe_saved(&created, file));
     }
     Ok(Exit::Done)
 }
 
-async fn revoke(client: &ClusterClient, id: &str) -> Result<TokenRevoked, CallError> {
-    client
-        .post(path::JOIN_TOKENS_REVOKE, &RevokeToken { id: id.to_owned() })
-        .await
+pub(crate) fn describe_saved(token: &NewJoinToken, file: &Path) -> String {
+    format!(
+        "join token {} for node {} is in {}; it expires {}",
+        token.id,
+        token.node,
+        file.display(),
+        format_ms(token.expires_ms)
+    )
 }
 
 fn token_row(token: &JoinTokenEntry) -> Vec<String> {

@@ -1,18 +1,16 @@
 //! `consigner cluster add|replace|move|promote|remove|transfer-leader`.
 
-use super::needed_holder::{NeededHolderArgs, pass_on_deletions};
+use super::notices::notify;
 use crate::access::AccessArgs;
 use crate::durations::parse_seconds;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_client::{CallError, retry};
+use consigner_cluster::members::{self, Change, Terms};
 use consigner_node::config::values;
 use consigner_wire::{
-    MemberId, MemberIds, MembershipChange, MoveMember, NewMember, PromoteMembers, ReplaceMember,
-    TransferLeader, path,
+    MemberIds, MembershipChange, MoveMember, NewMember, PromoteMembers, ReplaceMember,
 };
-use serde::Serialize;
 use std::time::Duration;
 
 /// Flags about the node that joins.
@@ -32,6 +30,14 @@ struct NewNode {
     /// Retry this long (90s, 10m) while the node is still starting, or the cluster is unavailable
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     wait: Option<Duration>,
+}
+
+#[derive(Debug, Args)]
+struct NeededHolderArgs {
+    /// For threshold keys: go on although too few holders remain. Those keys sign nothing until
+    /// `keys repair` has run
+    #[arg(long)]
+    allow_too_few_holders: bool,
 }
 
 #[derive(Debug, Args)]
@@ -185,72 +191,39 @@ impl NewNode {
 }
 
 pub(super) async fn add(args: &AddArgs) -> CommandResult {
-    let request = args
+    let new = args
         .new
         .to_new_member(args.id, Some(args.peer_addr.clone()), !args.no_promote);
-    let summary = format!(
-        "node {} {}",
-        args.id,
-        if args.no_promote {
-            "is a learner"
-        } else {
-            "votes"
-        }
-    );
-
-    request_change_with_retry(
-        args.new.wait,
-        &args.access,
-        path::MEMBERS_ADD,
-        &request,
-        &summary,
-    )
-    .await?;
-    pass_on_deletions(&args.access).await?;
-    Ok(Exit::Done)
+    let terms = Terms {
+        wait: args.new.wait.unwrap_or_default(),
+        ..Terms::default()
+    };
+    run(&args.access, &Change::Add(new), terms).await
 }
 
 pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
-    args.holder
-        .check(&args.access, args.id, args.new.wait)
-        .await?;
-    let request = ReplaceMember {
-        id: args.id,
-        with: args
-            .new
-            .to_new_member(args.with, args.peer_addr.clone(), true),
+    let with = args
+        .new
+        .to_new_member(args.with, args.peer_addr.clone(), true);
+    let terms = Terms {
+        wait: args.new.wait.unwrap_or_default(),
+        allow_too_few_holders: args.holder.allow_too_few_holders,
     };
-    let summary = format!(
-        "node {} is now a voter, node {} was removed",
-        args.with, args.id
-    );
-
-    request_change_with_retry(
-        args.new.wait,
+    run(
         &args.access,
-        path::MEMBERS_REPLACE,
-        &request,
-        &summary,
+        &Change::Replace(ReplaceMember { id: args.id, with }),
+        terms,
     )
-    .await?;
-    pass_on_deletions(&args.access).await?;
-    Ok(Exit::Done)
+    .await
 }
 
 pub(super) async fn promote(args: &PromoteArgs) -> CommandResult {
-    let (id, summary) = match &args.id[..] {
-        [id] => (MemberIds::One(*id), format!("node {id} votes")),
-        ids => (
-            MemberIds::Many(ids.iter().copied().collect()),
-            format!("nodes {} vote", join_ids(ids)),
-        ),
-    };
-
-    let request = PromoteMembers {
-        id,
-        catch_up_s: args.catch_up.as_secs(),
-    };
-    request_change(&args.access, path::MEMBERS_PROMOTE, &request, &summary).await
+    run(
+        &args.access,
+        &Change::promotion(&args.id, args.catch_up),
+        Terms::default(),
+    )
+    .await
 }
 
 pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
@@ -258,67 +231,74 @@ pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
         id: args.id,
         peer_addr: args.peer_addr.clone(),
     };
-    let summary = format!(
-        "node {} now has the peer address {}",
-        args.id, args.peer_addr
-    );
-    request_change(&args.access, path::MEMBERS_MOVE, &request, &summary).await
+    run(&args.access, &Change::Move(request), Terms::default()).await
 }
 
 pub(super) async fn remove(args: &RemoveArgs) -> CommandResult {
-    args.holder.check(&args.access, args.id, None).await?;
-    let summary = format!("node {} was removed; its id cannot be reused", args.id);
-    request_change(
-        &args.access,
-        path::MEMBERS_REMOVE,
-        &MemberId { id: args.id },
-        &summary,
-    )
-    .await
+    let terms = Terms {
+        allow_too_few_holders: args.holder.allow_too_few_holders,
+        ..Terms::default()
+    };
+    run(&args.access, &Change::Remove(args.id), terms).await
 }
 
 pub(super) async fn transfer_leader(args: &TransferArgs) -> CommandResult {
-    request_change(
+    run(
         &args.access,
-        path::TRANSFER_LEADER,
-        &TransferLeader { to: args.to },
-        "leadership moved",
+        &Change::TransferLeader(args.to),
+        Terms::default(),
     )
     .await
 }
 
-/// Requests a change, then prints `summary` and the new membership.
-async fn request_change(
-    access: &AccessArgs,
-    path: &str,
-    request: &impl Serialize,
-    summary: &str,
-) -> CommandResult {
-    request_change_with_retry(None, access, path, request, summary).await
-}
-
-/// Like [`request_change`], but retries transient errors for up to `wait`.
-async fn request_change_with_retry(
-    wait: Option<Duration>,
-    access: &AccessArgs,
-    path: &str,
-    request: &impl Serialize,
-    summary: &str,
-) -> CommandResult {
-    let client = access.admin_client()?;
-    let membership: MembershipChange =
-        retry(wait.unwrap_or_default(), CallError::is_transient, || {
-            client.post(path, request)
-        })
-        .await?;
-
+async fn run(access: &AccessArgs, change: &Change, terms: Terms) -> CommandResult {
+    let membership = members::change(&access.admin_client()?, change, terms, &notify).await?;
     if !access.print_if_json(&membership) {
-        output::line(&format!("{summary}: {}", describe_membership(&membership)));
-        for warning in &membership.warnings {
-            output::line(&format!("warning: {warning}"));
-        }
+        output::line(&describe(change, &membership));
     }
     Ok(Exit::Done)
+}
+
+/// What was changed, the new membership, and a line for each of the leader's warnings.
+pub(crate) fn describe(change: &Change, membership: &MembershipChange) -> String {
+    let summary = match change {
+        Change::Add(NewMember {
+            id, promote: false, ..
+        }) => format!("node {id} is a learner"),
+        Change::Add(NewMember { id, .. })
+        | Change::Promote(PromoteMembers {
+            id: MemberIds::One(id),
+            ..
+        }) => {
+            format!("node {id} votes")
+        }
+        Change::Promote(PromoteMembers {
+            id: MemberIds::Many(ids),
+            ..
+        }) => {
+            format!(
+                "nodes {} vote",
+                join_ids(&ids.iter().copied().collect::<Vec<_>>())
+            )
+        }
+        Change::Replace(ReplaceMember { id, with }) => {
+            format!("node {} is now a voter, node {id} was removed", with.id)
+        }
+        Change::Move(MoveMember { id, peer_addr }) => {
+            format!("node {id} now has the peer address {peer_addr}")
+        }
+        Change::Remove(id) => format!("node {id} was removed; its id cannot be reused"),
+        Change::TransferLeader(_) => "leadership moved".to_owned(),
+    };
+
+    let mut lines = vec![format!("{summary}: {}", describe_membership(membership))];
+    lines.extend(
+        membership
+            .warnings
+            .iter()
+            .map(|warning| format!("warning: {warning}")),
+    );
+    lines.join("\n")
 }
 
 fn describe_membership(membership: &MembershipChange) -> String {

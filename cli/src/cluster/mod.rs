@@ -6,13 +6,13 @@ mod backup_contents;
 mod backup_dir;
 mod backup_keys;
 mod backup_newer;
-mod init;
-mod join_token;
-mod members;
-mod needed_holder;
+pub(crate) mod init;
+pub(crate) mod join_token;
+pub(crate) mod members;
+pub(crate) mod notices;
 mod restore;
-mod resume;
-mod status;
+pub(crate) mod resume;
+pub(crate) mod status;
 
 pub(crate) use restore::{describe_blocks, describe_doubts};
 

@@ -1,22 +1,17 @@
 //! `consigner cluster resume`: lets a restored or paused cluster sign again, corrects a floor, or
 //! changes the holds.
 
+use super::notices::notify;
 use crate::access::AccessArgs;
-use crate::beacon::{BeaconArgs, Beacons, JustifiedArgs};
+use crate::beacon::{BeaconArgs, JustifiedArgs};
+use crate::doubts;
 use crate::exit::{CommandResult, Exit};
-use crate::records::print_escaped;
-use crate::{doubts, output};
+use crate::output::{self, escaped};
 use clap::Args;
-use consigner_base::error::{Context as _, Error, one_line};
-use consigner_client::ClusterClient;
-use consigner_client::job::failed;
-use consigner_client::together::resume::{Order, Outcome, change_holds, is_awaited, resume};
-use consigner_client::together::{self, Checked, View};
-use consigner_rules::threshold::view::KeyView;
-use consigner_rules::timeline::operator::Justified;
+use consigner_client::together::resume::Outcome;
+use consigner_cluster::resume::{ResumeRequest, Resumption, resume};
 use consigner_status::{HoldsStatus, ResumeAt};
-use consigner_wire::cluster_health::ClusterHealth;
-use consigner_wire::{ClusterStatus, Number, Resumed};
+use consigner_wire::Resumed;
 use serde_json::json;
 
 const NOT_STALLED: &str = "the chain has not stalled, so no floor needs a lower source";
@@ -70,70 +65,77 @@ keys are then watched anew. Ending a pause or correcting a floor unblocks no key
 Exit codes: 0 done, 1 refused or failed, 2 usage, 3 done in part, as when keys stay blocked.";
 
 pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
-    let client = args.access.admin_client()?;
-    let beacons = args.beacon.connect(&client).await?;
-    let was_paused = beacons.are_named() && is_awaited(&client).await?.value;
-    let order = order(args, &beacons, was_paused)
-        .await
-        .context("nothing was changed")?;
+    let request = ResumeRequest {
+        at: args.at_epoch,
+        beacon_urls: args.beacon.beacon_url.clone(),
+        justification: args.justified.justification(),
+        allow_future: args.allow_future,
+        no_other_signer: args.no_other_signer,
+    };
+    let resumption = resume(&args.access.admin_client()?, &request, &notify).await?;
 
-    let names_no_epoch = order.at.is_none() && order.justified.given.is_none() && !was_paused;
-    if names_no_epoch {
-        // With a beacon node, the holders of threshold keys still catch up with the log.
-        let has_floor_work = order.justified.stalled_at.is_some()
-            || (order.has_asked_chain && client.has_threshold_keys());
-        if is_about_holds(&client, &order).await? {
-            let resumed = change_holds(&client, args.no_other_signer).await?;
-            if !has_floor_work {
-                if !args.access.print_if_json(&resumed) {
-                    print_holds(&resumed.holds);
-                }
-                return Ok(exit_for(&resumed.holds));
-            }
-        } else if !has_floor_work {
-            return report_no_stall(args, &client).await;
+    warn_of_doubts(&resumption);
+    match &resumption {
+        _ if !args.access.json => output::line(&describe(&resumption)),
+        Resumption::Nothing
+        | Resumption::Floors {
+            outcome: Outcome::NotStalled,
+            ..
+        } => {
+            output::json(&json!({"raised": 0}));
         }
-    }
-
-    let Checked {
-        value: outcome,
-        mut doubts,
-    } = resume(&client, &order).await?;
-    if client.has_threshold_keys() && doubts.is_empty() {
-        doubts.extend(check_holders(&client).await.err());
-    }
-    let exit = doubts::conclude(Exit::Done, &doubts);
-
-    let resumed = match outcome {
-        Outcome::Resumed(resumed) => resumed,
-        Outcome::Lowered(limit) => {
+        Resumption::Holds(resumed)
+        | Resumption::Floors {
+            outcome: Outcome::Resumed(resumed),
+            ..
+        } => {
+            output::json(resumed);
+        }
+        Resumption::Floors {
+            outcome: Outcome::Lowered(limit),
+            ..
+        } => {
             let mut answer = json!(limit);
             answer["is_upper_bound"] = true.into();
-            if !args.access.print_if_json(&answer) {
-                output::line(&format!(
-                    "the cluster signs from epoch {} on at the latest. The holders have no floor that lasts \
-                     as long, so keys may sign before that",
-                    limit.epoch
-                ));
-            }
-            return Ok(exit);
+            output::json(&answer);
         }
-        Outcome::NotStalled => {
-            if !args.access.print_if_json(&json!({"raised": 0})) {
-                output::line(&format!("the log's floors are unchanged: {NOT_STALLED}"));
-            }
-            return Ok(exit);
-        }
-    };
-    let exit = if exit == Exit::Done {
-        exit_for(&resumed.holds)
-    } else {
-        exit
-    };
-    if args.access.print_if_json(&resumed) {
-        return Ok(exit);
     }
+    Ok(if resumption.is_complete() {
+        Exit::Done
+    } else {
+        Exit::Partly
+    })
+}
 
+pub(crate) fn warn_of_doubts(resumption: &Resumption) {
+    if let Resumption::Floors { doubts, .. } = resumption {
+        doubts::conclude(Exit::Done, doubts);
+    }
+}
+
+pub(crate) fn describe(resumption: &Resumption) -> String {
+    match resumption {
+        Resumption::Nothing => format!("nothing was changed: {NOT_STALLED}"),
+        Resumption::Holds(resumed) if resumed.holds.held() == 0 => "no key is held".to_owned(),
+        Resumption::Holds(resumed) => describe_holds(&resumed.holds).join("\n"),
+        Resumption::Floors {
+            outcome,
+            is_stalled,
+            has_holders,
+            ..
+        } => match outcome {
+            Outcome::NotStalled => format!("the log's floors are unchanged: {NOT_STALLED}"),
+            Outcome::Lowered(limit) => format!(
+                "the cluster signs from epoch {} on at the latest. The holders have no floor that lasts \
+                 as long, so keys may sign before that",
+                limit.epoch
+            ),
+            Outcome::Resumed(resumed) => describe_floors(resumed, *is_stalled, *has_holders),
+        },
+    }
+}
+
+fn describe_floors(resumed: &Resumed, is_stalled: bool, has_holders: bool) -> String {
     let Resumed {
         epoch,
         floor,
@@ -142,8 +144,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         ahead,
         holds,
     } = resumed;
-    // The holders have confirmed the floor. The count and the warnings are one node's word.
-    let (count, source) = if client.has_threshold_keys() {
+    let (count, source) = if has_holders {
         ("Its".to_owned(), "one node says that ")
     } else {
         (raised.to_string(), "")
@@ -153,134 +154,33 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     } else {
         ""
     };
-    output::line(&format!(
+
+    let mut lines = vec![format!(
         "the cluster signs from epoch {epoch} on{caveat}. {count} validators now have a floor at slot \
          {}, source epoch {}, target epoch {}",
         floor.slot, floor.source_epoch, floor.target_epoch
-    ));
-
-    if let Some(wait) = wait {
-        output::line(&format!("epoch {epoch} is {wait}"));
-    }
-    for validator in ahead {
-        print_escaped(&format!("warning: {source}{validator}"));
-    }
+    )];
+    lines.extend(wait.iter().map(|wait| format!("epoch {epoch} is {wait}")));
+    lines.extend(
+        ahead
+            .iter()
+            .map(|validator| escaped(&format!("warning: {source}{validator}"))),
+    );
     if holds.held() > 0 {
-        print_holds(&holds);
+        lines.extend(describe_holds(holds));
     }
-    if holds.blocked > 0 && order.justified.stalled_at.is_some() {
-        output::line(UNBLOCK_LATER);
-    }
-
-    Ok(exit)
+    lines.extend((holds.blocked > 0 && is_stalled).then(|| UNBLOCK_LATER.to_owned()));
+    lines.join("\n")
 }
 
-const fn exit_for(holds: &HoldsStatus) -> Exit {
-    if holds.blocked > 0 {
-        Exit::Partly
-    } else {
-        Exit::Done
-    }
-}
-
-fn print_holds(holds: &HoldsStatus) {
-    if holds.held() == 0 {
-        output::line("no key is held");
-    }
-    for group in &holds.groups {
-        print_escaped(&format!(
-            "{} keys are {}. {}",
-            group.keys, group.why, group.cure
-        ));
-    }
-}
-
-async fn report_no_stall(args: &ResumeArgs, client: &ClusterClient) -> CommandResult {
-    if !signs(client).await? {
-        return Err(failed(
-            "nothing was changed: the cluster does not sign, and may pause once it has a quorum. See \
-             `consigner cluster status`, and then repeat this command",
-        ));
-    }
-    if !args.access.print_if_json(&json!({"raised": 0})) {
-        output::line(&format!("nothing was changed: {NOT_STALLED}"));
-    }
-    Ok(Exit::Done)
-}
-
-/// Whether an order without an epoch is meant for the held keys.
-///
-/// On a stalled chain, the same command corrects floors. While one is in force, the operator may have
-/// come for that alone, and has then said nothing about another signer.
-async fn is_about_holds(client: &ClusterClient, order: &Order) -> CommandResult<bool> {
-    let is_stalled = order.justified.stalled_at.is_some();
-    if !order.has_asked_chain || order.no_other_signer {
-        // The correction carries the override, so that a refused one changes nothing.
-        return Ok(!is_stalled);
-    }
-
-    let has_only_blocks = |status: &ClusterStatus| {
-        let health = ClusterHealth::of(status);
-        let has_blocks = health.holds.is_some_and(|holds| holds.blocked > 0);
-        has_blocks && !(is_stalled && health.floor.is_some())
-    };
-    Ok(together::fact(client, has_only_blocks).await?.value)
-}
-
-async fn order(args: &ResumeArgs, beacons: &Beacons, is_paused: bool) -> Result<Order, Error> {
-    // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one: otherwise it
-    // could raise a floor that already lets votes pass.
-    let stalled_at = beacons.stalled_at().await?;
-    let in_pause = if is_paused {
-        beacons.justified().await?
-    } else {
-        None
-    };
-
-    let at = args.at_epoch.map(|at| match at {
-        ResumeAt::Now => Number::Text("now".to_owned()),
-        ResumeAt::Epoch(epoch) => Number::Whole(epoch),
-    });
-    Ok(Order {
-        at,
-        justified: Justified {
-            given: args.justified.justified_epoch,
-            stalled_at,
-            in_pause,
-        },
-        allow_future: args.allow_future,
-        allow_lower_source: args.justified.allow_lower_source,
-        no_other_signer: args.no_other_signer,
-        has_asked_chain: beacons.are_named(),
-    })
-}
-
-async fn signs(client: &ClusterClient) -> CommandResult<bool> {
-    let is_ready = |status: &ClusterStatus| ClusterHealth::of(status).ready_count() > 0;
-    Ok(together::fact(client, is_ready)
-        .await?
-        .certain()
-        .unwrap_or(false))
-}
-
-/// Looks at what the holders' corrections have achieved.
-async fn check_holders(client: &ClusterClient) -> Result<(), String> {
-    let view = View::take(client, &[]).await.map_err(|it| one_line(&it))?;
-    view.require_holders(view.hosts().len())
-        .map_err(|it| one_line(&it))?;
-    if view.keys().values().any(KeyView::needs_repair) {
-        output::stderr_line("a holder without shares signs only after `consigner keys repair`");
-    }
-
-    let stuck = view.select(KeyView::has_stuck_floor);
-    if let Some(key) = stuck.first() {
-        return Err(format!(
-            "holders still refuse the attestations of {} keys, such as {key}. If the chain has \
-             stalled, add --beacon-url. If clocks were ahead during an import, upgrade all \
-             nodes, and repeat the command",
-            stuck.len()
-        ));
-    }
-    output::stderr_line("all holders have corrected their floors");
-    Ok(())
+fn describe_holds(holds: &HoldsStatus) -> Vec<String> {
+    let groups = holds.groups.iter();
+    groups
+        .map(|group| {
+            escaped(&format!(
+                "{} keys are {}. {}",
+                group.keys, group.why, group.cure
+            ))
+        })
+        .collect()
 }

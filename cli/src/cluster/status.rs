@@ -1,6 +1,5 @@
 //! `consigner cluster status`, once or with `--watch`.
 
-mod holders;
 mod may_stop;
 mod tables;
 
@@ -9,17 +8,17 @@ use crate::exit::{CommandResult, Exit};
 use crate::{durations, output, overview, wrap};
 use clap::Args;
 use consigner_base::error::one_line;
-use consigner_base::{host, time};
+use consigner_base::time;
 use consigner_client::admin::{self, Endpoint};
 use consigner_client::job::failed;
 use consigner_client::{CallError, ClusterClient};
+use consigner_cluster::health::{
+    POLL_INTERVAL, Status, fetch_overview, is_healthy, poll_until_healthy,
+};
 use consigner_wire::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};
-use consigner_wire::{ClusterStatus, Finding, Level, Overview};
-use http::StatusCode;
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use consigner_wire::{Finding, Level};
 use std::io::IsTerminal as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -68,9 +67,6 @@ is not ready, a floor or a hold needs you, threshold keys have no holder to spar
 disagree about them, the endpoints belong to different clusters, or another cluster with the same keys
 runs. With --may-stop: 0 yes, 3 no.";
 
-/// The interval of `--watch` and `--wait`.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
 /// The pause after a refused request. It is long because every refusal adds a record to the node's
 /// audit log.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
@@ -108,66 +104,6 @@ impl Layout {
     }
 }
 
-/// What the command shows.
-#[derive(serde::Serialize)]
-struct Status {
-    #[serde(flatten)]
-    cluster: ClusterStatus,
-    /// Which cluster answers at each endpoint.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    endpoints: Vec<Endpoint>,
-    /// Absent if it was not fetched; included in JSON only with `--watch`.
-    #[serde(flatten)]
-    overview: Option<Overview>,
-    /// What only the holders of threshold keys have told.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    holder_findings: Vec<Finding>,
-}
-
-impl Status {
-    /// The name and the host of each member. For a silent one, only the overview has them.
-    fn hosts(&self) -> BTreeMap<u64, [&str; 2]> {
-        let rows = self.overview.iter().flat_map(|it| &it.members);
-        let known = rows.filter_map(|it| Some((it.id, [it.name.as_str(), it.host.as_ref()?])));
-        let reported = self.cluster.reports();
-        let reported = reported.map(|it| {
-            (
-                it.id,
-                [it.member.name.as_str(), host::of(&it.member.peer_addr)],
-            )
-        });
-        known.chain(reported).collect()
-    }
-
-    /// A line of its own, because scripts count the columns of the tables.
-    fn describe_hosts(&self) -> String {
-        let hosts = self.hosts().into_iter();
-        let hosts = Vec::from_iter(hosts.map(|(id, [_, host])| format!("node {id} on {host}")));
-        overview::join_escaped(&[format!("hosts: {}", hosts.join(", "))])
-    }
-
-    fn add_holder_findings(&mut self, findings: Vec<Finding>) {
-        if let Some(overview) = &mut self.overview {
-            if let Some(worst) = findings.first().filter(|it| it.level > Level::Notice) {
-                let verdict = &mut overview.verdict;
-                // The nodes' summary says how many of them may fail, whatever else is wrong.
-                "The holders do not confirm the nodes' report, so stop no node yet."
-                    .clone_into(&mut verdict.summary);
-                if worst.level >= verdict.level {
-                    verdict.level = worst.level;
-                    verdict.headline = format!("The nodes are ready, but {}", worst.what);
-                }
-            }
-            overview
-                .findings
-                .retain(|known| findings.iter().all(|it| it.what != known.what));
-            overview.findings.splice(0..0, findings.iter().cloned());
-            overview.findings.sort_by_key(|it| Reverse(it.level));
-        }
-        self.holder_findings = findings;
-    }
-}
-
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     let client = args.access.admin_client()?;
     if args.watch {
@@ -179,7 +115,7 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     }
 
     let layout = Layout::of(args);
-    let status = poll_until_healthy(&client, args.access.json, args.wait.unwrap_or_default())
+    let status = poll_until_healthy(&client, !args.access.json, args.wait.unwrap_or_default())
         .await
         .map_err(|error| failed(layout.fit(output::STDERR_PREFIX, one_line(&error))))?;
     if !args.access.print_if_json(&status) {
@@ -194,80 +130,6 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
         Exit::Done
     } else {
         Exit::Partly
-    })
-}
-
-fn is_healthy(status: &Status) -> bool {
-    holders::are_nodes_healthy(&status.cluster)
-        && status
-            .holder_findings
-            .iter()
-            .all(|it| it.level <= Level::Notice)
-        && admin::are_one_cluster(&status.endpoints)
-}
-
-/// Polls until the status is healthy, the deadline passes, or a permanent error occurs.
-async fn poll_until_healthy(
-    client: &ClusterClient,
-    json: bool,
-    wait: Duration,
-) -> Result<Status, CallError> {
-    let deadline = Instant::now() + wait;
-    loop {
-        let mut fetched = if json {
-            fetch_status(client).await
-        } else {
-            fetch_with_verdict(client).await
-        };
-        // The holders cannot make an unhealthy status healthy, and a silent one would delay it.
-        if let Ok(status) = &mut fetched
-            && is_healthy(status)
-        {
-            status.add_holder_findings(holders::check(client, &status.cluster).await);
-        }
-        let is_final = match &fetched {
-            Ok(status) => is_healthy(status),
-            Err(error) => !error.is_transient(),
-        };
-        if is_final || Instant::now() >= deadline {
-            return fetched;
-        }
-
-        // Polling is needed because nodes do not announce readiness. A shorter interval would
-        // exhaust the overview's rate limit.
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-async fn fetch_status(client: &ClusterClient) -> Result<Status, CallError> {
-    Ok(Status {
-        endpoints: admin::endpoints(client).await,
-        cluster: admin::status(client).await?,
-        overview: None,
-        holder_findings: Vec::new(),
-    })
-}
-
-/// Fetches the status with the overview, or without it when rate-limited. Open status pages share
-/// the overview's rate limit and must not make this command fail.
-async fn fetch_with_verdict(client: &ClusterClient) -> Result<Status, CallError> {
-    match fetch_overview(client).await {
-        Err(CallError::Status {
-            status: StatusCode::TOO_MANY_REQUESTS,
-            ..
-        }) => fetch_status(client).await,
-        fetched => fetched,
-    }
-}
-
-async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
-    let endpoints = admin::endpoints(client).await;
-    let (cluster, overview) = admin::overview(client, &endpoints).await?;
-    Ok(Status {
-        cluster,
-        endpoints,
-        overview: Some(overview),
-        holder_findings: Vec::new(),
     })
 }
 
@@ -297,6 +159,18 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
         signal = tokio::signal::ctrl_c() => signal?,
     }
     Ok(Exit::Done)
+}
+
+/// A line of its own, because scripts count the columns of the tables.
+fn describe_hosts(status: &Status) -> String {
+    let hosts = status.hosts().into_iter();
+    let hosts = Vec::from_iter(hosts.map(|(id, [_, host])| format!("node {id} on {host}")));
+    overview::join_escaped(&[format!("hosts: {}", hosts.join(", "))])
+}
+
+/// The whole status, as in a pipe.
+pub(crate) fn render_wide(status: &Status) -> String {
+    render_once(status, Layout::Wide, time::now_secs().cast_signed())
 }
 
 fn render_once(status: &Status, layout: Layout, now: i64) -> String {
@@ -394,7 +268,7 @@ fn render_tables(status: &Status, layout: Layout, now: i64) -> String {
             parts.push(format!("node {}: {error}", member.id));
         }
     }
-    parts.push(status.describe_hosts());
+    parts.push(describe_hosts(status));
     parts.extend(cluster_id_lines(&status.endpoints));
 
     parts.join("\n")

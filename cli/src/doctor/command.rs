@@ -3,13 +3,14 @@
 use crate::access::AccessArgs;
 use crate::doctor::host::Host;
 use crate::doctor::report::DoctorReport;
-use crate::enclave::{EnclaveArgs, Trust};
+use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::{doctor, output, overview};
 use clap::Args;
 use consigner_client::admin;
 use consigner_client::job::usage;
 use consigner_node::user::User;
+use consigner_operator_keys::trust::Trust;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 

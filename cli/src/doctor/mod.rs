@@ -16,7 +16,6 @@ mod render;
 mod report;
 mod setup;
 
-use crate::enclave::Trust;
 use crate::exit::CommandResult;
 use catalog::{CHECKS, Group};
 use checks::{access, cluster, keyholder};
@@ -26,6 +25,7 @@ use consigner_dev::deployment::Deployment;
 use consigner_node::config::ConfigError;
 use consigner_node::config::keyholder::Measurements;
 use consigner_node::user::User;
+use consigner_operator_keys::trust::Trust;
 use host::Host;
 use report::{CheckResult, DoctorReport, Finding, Status};
 use setup::NodeSetup;

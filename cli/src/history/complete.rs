@@ -2,11 +2,11 @@
 //! the file covers everything ever signed even if the node has dropped records.
 
 use super::exporter::Exporter;
-use super::maxima::{parse_field, parse_file, parse_root};
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_client::ClusterClient;
 use consigner_client::together::history::{self, KeySelection};
+use consigner_operator_keys::history::maxima::{parse_field, parse_file, parse_root};
 use std::path::Path;
 
 /// What was exported.
@@ -47,8 +47,8 @@ pub(super) async fn export(
         .first_to_answer(async |node| history::page(node, "0", None, selection).await)
         .await?;
 
-    let mut doubts = first_page.doubts;
-    let first_page = first_page.value;
+    let mut doubts = Vec::new();
+    let first_page = first_page.take(&mut doubts);
     let root = parse_root(&first_page.interchange)?;
     let mut exporter = Exporter::new(to, root, selection)?;
     let node = first_page.node;
@@ -71,14 +71,12 @@ pub(super) async fn export(
         exporter.add_file(parse_file(&page.interchange)?)?;
         let Some(next) = page.next else { break };
         let next = history::page(&client, &next, Some(&upto), selection).await?;
-        doubts.extend(next.doubts);
-        page = next.value;
+        page = next.take(&mut doubts);
     }
 
     // Fetch the minimal export last, so that it covers what was signed while the pages were read.
     let minimal = history::export(&client, selection).await?;
-    exporter.cover_with_minimal(&parse_file(&minimal.value)?)?;
-    doubts.extend(minimal.doubts);
+    exporter.cover_with_minimal(&parse_file(&minimal.take(&mut doubts))?)?;
     doubts.dedup();
     let totals = exporter.finish()?;
 

@@ -11,7 +11,6 @@ use clap::Args;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
 use consigner_client::job::usage;
-use consigner_client::together::Checked;
 use consigner_client::together::history::{self, KeySelection};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -67,10 +66,8 @@ async fn export_minimal(
     selection: &KeySelection,
     to: Option<&Path>,
 ) -> Result<ExportSummary> {
-    let Checked {
-        value: file,
-        doubts,
-    } = history::export(client, selection).await?;
+    let mut doubts = Vec::new();
+    let file = history::export(client, selection).await?.take(&mut doubts);
 
     let mut sink = Sink::new(to, &file.metadata).context(CANNOT_WRITE)?;
     for validator in &file.data {

@@ -7,10 +7,10 @@
 //! Records are written whenever the buffer is full, so a validator may be listed more than once.
 //! Importers merge such entries (EIP-3076 has tests for it).
 
-use super::maxima::{Marks, Maxima};
 use super::sink::{CANNOT_WRITE, Sink};
 use consigner_base::error::{Context as _, Result};
 use consigner_client::together::history::KeySelection;
+use consigner_operator_keys::history::maxima::{Marks, Maxima};
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
 use consigner_rules::interchange::{
     self, FORMAT_VERSION, Floors, Interchange, adjust_for_other_signers,
@@ -173,7 +173,7 @@ impl Exporter {
         self.sink.finish().context(CANNOT_WRITE)?;
 
         Ok(Totals {
-            validators: self.maxima.len(),
+            validators: self.maxima.validator_count(),
             records: self.written,
         })
     }

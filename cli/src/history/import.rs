@@ -1,15 +1,16 @@
 //! `consigner history import`: interchange files, or the database of Web3Signer.
 
-use super::files::read_histories;
 use super::import_report::{count_without_records, exit_code, print_import_report};
 #[cfg(feature = "postgres")]
 use super::web3signer;
 use crate::access::AccessArgs;
+use crate::console::Terminal;
 use crate::exit::CommandResult;
 use crate::{doubts, output};
 use clap::Args;
 use consigner_client::together::{Checked, history};
 use consigner_client::{CallError, ClusterClient};
+use consigner_operator_keys::history::read_histories;
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
 use consigner_wire::{Data, ImportedHistory};
 use http::StatusCode;
@@ -68,11 +69,11 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
         return web3signer::main(&args.access, &args.db, args.high_watermark, &client).await;
     }
 
-    let file = read_histories(&args.from)?;
-    let Checked {
-        value: mut report,
-        doubts,
-    } = upload(&client, &file, args.allow_future).await?;
+    let file = read_histories(&args.from, &Terminal::default())?;
+    let mut doubts = Vec::new();
+    let mut report = upload(&client, &file, args.allow_future)
+        .await?
+        .take(&mut doubts);
     add_unusable_root_warnings(&mut report, &file);
 
     if !args.access.print_if_json(&report) {

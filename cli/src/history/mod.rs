@@ -6,10 +6,8 @@ mod complete;
 mod explain;
 mod export;
 mod exporter;
-mod files;
 mod import;
 mod import_report;
-pub(crate) mod maxima;
 mod sink;
 mod watermark;
 mod watermark_report;
@@ -18,10 +16,9 @@ mod web3signer;
 
 pub(crate) use chosen::{KeysArgs, read_key_list};
 pub(crate) use exporter::{Exporter, Totals, WEB3SIGNER_NOTE};
-pub(crate) use files::read_histories;
 pub(crate) use watermark_report::{floor_note, report_floors};
 #[cfg(feature = "postgres")]
-pub(crate) use web3signer::{DbArgs, database_warnings, describe_validators};
+pub(crate) use web3signer::DbArgs;
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};

@@ -136,10 +136,10 @@ pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
 
 async fn show(args: &ShowArgs) -> CommandResult {
     let selection = args.keys.selection().map_err(usage)?;
-    let Checked {
-        value: watermarks,
-        doubts,
-    } = history::watermarks(&args.access.admin_client()?, &selection).await?;
+    let mut doubts = Vec::new();
+    let watermarks = history::watermarks(&args.access.admin_client()?, &selection)
+        .await?
+        .take(&mut doubts);
 
     if !args.access.print_if_json(&watermarks) {
         print_marks(&watermarks);
@@ -176,10 +176,8 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
         result = history::raise(&client, &new_marks, &selection, false, args.allow_future).await?;
     }
 
-    let Checked {
-        value: result,
-        doubts,
-    } = result;
+    let mut doubts = Vec::new();
+    let result = result.take(&mut doubts);
     if !args.access.print_if_json(&result) {
         print_raised(&result);
     }
@@ -193,10 +191,8 @@ fn confirm_raise(
     has_holders: bool,
     yes: bool,
 ) -> CommandResult<()> {
-    let Checked {
-        value: plan,
-        doubts,
-    } = plan;
+    let mut doubts = Vec::new();
+    let plan = plan.as_ref().take(&mut doubts);
     // The holders may lack what the log has already.
     let rising = plan
         .data
@@ -251,7 +247,13 @@ async fn change_high_watermark(
     let mut change = history::set_high_watermark(&client, new_limit, true).await?;
 
     if !confirm.dry_run {
-        let before = format_high_watermark(change.value.before.as_ref());
+        let before = format_high_watermark(
+            change
+                .as_ref()
+                .despite_doubts("the change itself reports them")
+                .before
+                .as_ref(),
+        );
         let question = match new_limit {
             Some(new_limit) => {
                 note_limit_of_high_watermark(&client);
@@ -268,10 +270,8 @@ async fn change_high_watermark(
         change = history::set_high_watermark(&client, new_limit, false).await?;
     }
 
-    let Checked {
-        value: change,
-        doubts,
-    } = change;
+    let mut doubts = Vec::new();
+    let change = change.take(&mut doubts);
     if !access.print_if_json(&change) {
         let before = format_high_watermark(change.before.as_ref());
         let after = format_high_watermark(change.after.as_ref());

@@ -61,7 +61,8 @@ pub(crate) fn floor_note(validators: usize, when: &str) -> String {
 /// is complete without the note.
 pub(crate) async fn report_floors(client: &ClusterClient, selection: &KeySelection) {
     if let Ok(watermarks) = history::watermarks(client, selection).await {
-        floor_notes(&watermarks.value).for_each(|note| output::stderr_line(&note));
+        floor_notes(&watermarks.despite_doubts("it is only a note"))
+            .for_each(|note| output::stderr_line(&note));
     }
 }
 

@@ -13,20 +13,20 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::{doubts, output};
 use clap::Args;
+use consigner_base::bail;
 use consigner_base::error::Result;
-use consigner_base::{bail, time};
 use consigner_client::ClusterClient;
 use consigner_client::job::usage;
 use consigner_client::together::Checked;
 use consigner_client::together::history::{self, KeySelection};
-use consigner_node::archive::list_first_keys;
 use consigner_node::files;
+use consigner_operator_keys::moves::{database_warnings, describe_validators};
 use consigner_postgres::web3signer::{
     self, PasswordSource, ServerProof, SignerRecords, Web3SignerDb,
 };
+use consigner_rules::PublicKey;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
-use consigner_rules::{Network, PublicKey};
 use consigner_wire::{Data, HighMark, ImportedHistory};
 use serde_json::json;
 use std::collections::HashMap;
@@ -134,10 +134,8 @@ pub(super) async fn main(
         output::stderr_line(&format!("WARNING: {warning}"));
     }
 
-    let Checked {
-        value: report,
-        doubts,
-    } = import(client, &records).await?;
+    let mut doubts = Vec::new();
+    let report = import(client, &records).await?.take(&mut doubts);
     let adopted_limit = match records.high_watermark {
         Some(limit) => Some(adopt_high_watermark(client, limit, adoption_requested).await),
         None => None,
@@ -191,48 +189,6 @@ fn import_warnings(records: &SignerRecords) -> Vec<String> {
     warnings
 }
 
-/// Warnings about the database itself, for every command that reads it.
-pub(crate) fn database_warnings(records: &SignerRecords, epochs_max: u64) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if records.unowned_attestations {
-        warnings.push("the database has attestations that belong to no known validator".to_owned());
-    }
-
-    if let Some(epochs) =
-        epochs_behind(records, time::now_secs()).filter(|epochs| *epochs > epochs_max)
-    {
-        warnings.push(format!(
-            "the newest attestation in the database is {epochs} epochs old: if this is a copy or \
-             a restored backup, it lacks everything signed since then"
-        ));
-    }
-
-    warnings
-}
-
-/// The age in epochs of the newest attestation of any validator; `None` if there is no attestation,
-/// or if the chain's genesis time is unknown.
-fn epochs_behind(records: &SignerRecords, now_s: u64) -> Option<u64> {
-    let network = Network::by_root(&records.genesis_validators_root?)?;
-    let attestations = records
-        .validators
-        .iter()
-        .filter_map(|validator| validator.history.as_ref()?.attestation);
-    let current_epoch = network.epoch_at_time(now_s.saturating_mul(1000))?;
-
-    // Ignore attestations in the future: a single one would hide how old all the others are.
-    let newest_target = attestations
-        .map(|attestation| attestation.max_target_epoch)
-        .filter(|target| *target <= current_epoch + 1)
-        .max()?;
-    Some(current_epoch.saturating_sub(newest_target))
-}
-
-/// Describes validators for a message: their number and the first few keys.
-pub(crate) fn describe_validators(keys: &[PublicKey]) -> String {
-    format!("{} validators ({})", keys.len(), list_first_keys(keys))
-}
-
 /// Imports the histories, and returns a result for each validator in the database.
 ///
 /// Uses the same API call as a file import, so that authorization, auditing and the check of the
@@ -241,7 +197,7 @@ async fn import(
     client: &ClusterClient,
     records: &SignerRecords,
 ) -> Result<Checked<Data<ImportedHistory>>> {
-    let mut checked = match &records.genesis_validators_root {
+    let checked = match &records.genesis_validators_root {
         Some(root) => {
             let histories = records
                 .validators
@@ -252,46 +208,46 @@ async fn import(
         }
         None => Checked::sure(Data::default()),
     };
-    let report = &mut checked.value;
-
-    // The node saw only each validator's maxima, so report the database's record counts instead.
-    // Errors and warnings about two signers are kept.
-    let record_counts: HashMap<String, (i64, i64)> = records
-        .validators
-        .iter()
-        .map(|validator| {
-            (
-                validator.public_key.to_string(),
-                (validator.blocks, validator.attestations),
-            )
-        })
-        .collect();
-    for imported in report
-        .data
-        .iter_mut()
-        .filter(|imported| imported.status != "error" && !imported.two_signers)
-    {
-        let (blocks, attestations) = record_counts
-            .get(&imported.pubkey)
-            .copied()
-            .unwrap_or_default();
-        imported.message =
-            format!("blocks {blocks}, attestations {attestations}, and low watermarks");
-    }
-
-    for validator in &records.validators {
-        if validator.history.is_none() {
-            let pubkey = validator.public_key.to_string();
-            report
-                .data
-                .push(not_imported(&pubkey, "unchanged", "no records"));
+    Ok(checked.map(|mut report| {
+        // The node saw only each validator's maxima, so report the database's record counts instead.
+        // Errors and warnings about two signers are kept.
+        let record_counts: HashMap<String, (i64, i64)> = records
+            .validators
+            .iter()
+            .map(|validator| {
+                (
+                    validator.public_key.to_string(),
+                    (validator.blocks, validator.attestations),
+                )
+            })
+            .collect();
+        for imported in report
+            .data
+            .iter_mut()
+            .filter(|imported| imported.status != "error" && !imported.two_signers)
+        {
+            let (blocks, attestations) = record_counts
+                .get(&imported.pubkey)
+                .copied()
+                .unwrap_or_default();
+            imported.message =
+                format!("blocks {blocks}, attestations {attestations}, and low watermarks");
         }
-    }
-    for reason in &records.unreadable {
-        report.data.push(not_imported("-", "error", reason));
-    }
 
-    Ok(checked)
+        for validator in &records.validators {
+            if validator.history.is_none() {
+                let pubkey = validator.public_key.to_string();
+                report
+                    .data
+                    .push(not_imported(&pubkey, "unchanged", "no records"));
+            }
+        }
+        for reason in &records.unreadable {
+            report.data.push(not_imported("-", "error", reason));
+        }
+
+        report
+    }))
 }
 
 /// The result for a validator that was not sent to the cluster.
@@ -380,9 +336,7 @@ fn print_result(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_postgres::web3signer::SignerValidator;
-    use consigner_rules::command::ImportedAttestation;
-    use consigner_rules::{HistoryImport, Root};
+
     use std::os::unix::fs::PermissionsExt as _;
 
     fn args(ca: Option<&str>, insecure: bool) -> DbArgs {
@@ -418,49 +372,6 @@ mod tests {
         assert_eq!(
             args(Some("ca.pem"), false).to_config().ok().unwrap().server,
             strict
-        );
-    }
-
-    #[test]
-    fn the_newest_of_all_attestations_tells_how_old_a_database_is() {
-        let mainnet = Network::by_name("mainnet").unwrap();
-        let now_s = mainnet.genesis_time().unwrap() + 1060 * 32 * 12;
-        let validator = |target: u64| {
-            let votes = ImportedAttestation {
-                max_source_epoch: 0,
-                max_target_epoch: target,
-                at_max_target: None,
-            };
-            let public_key = PublicKey([1; 48]);
-            let history = Some(HistoryImport {
-                public_key,
-                block: None,
-                attestation: Some(votes),
-            });
-            SignerValidator {
-                public_key,
-                enabled: true,
-                blocks: 0,
-                attestations: 1,
-                history,
-            }
-        };
-
-        let mut found = SignerRecords {
-            genesis_validators_root: mainnet.genesis_validators_root(),
-            high_watermark: None,
-            validators: vec![validator(7), validator(1000), validator(42_000_001)],
-            unreadable: Vec::new(),
-            unowned_attestations: false,
-            other_sessions: 0,
-        };
-
-        assert_eq!(epochs_behind(&found, now_s), Some(60));
-        found.genesis_validators_root = Some(Root([1; 32]));
-        assert_eq!(
-            epochs_behind(&found, now_s),
-            None,
-            "nobody knows the clock of this chain"
         );
     }
 

@@ -2,7 +2,7 @@
 //! node gets to see.
 
 use crate::access::AccessArgs;
-use crate::enclave::{Accepted, EnclaveArgs, Encryption, Trust, TrustError};
+use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
@@ -12,6 +12,7 @@ use consigner_client::keyholder::{self, KeyholderEvidence, Visit};
 use consigner_client::{CallError, ClusterClient, RETRY_PAUSE};
 use consigner_keys::MasterKey;
 use consigner_keys::keyholder::Parcel;
+use consigner_operator_keys::trust::{Accepted, Encryption, Trust, TrustError};
 use consigner_wire::{KeyholderStatus, Unlock};
 use http::StatusCode;
 use serde::Serialize;

@@ -6,11 +6,9 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_base::durable;
-use consigner_base::error::Context as _;
 use consigner_client::job::usage;
-use consigner_client::keys;
 use consigner_client::together::history::KeySelection;
+use consigner_operator_keys::delete::delete;
 use consigner_rules::PublicKey;
 use consigner_wire::{Deletion, KeyStatus};
 use serde_json::json;
@@ -48,34 +46,13 @@ Exit codes: 0 every key is gone, 1 all keys failed or are not known, 2 usage, 3 
 
 pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
     let public_keys = args.keys.all().map_err(usage)?;
-    if let Some(file) = args
-        .slashing_protection_out
-        .as_deref()
-        .filter(|file| file.exists())
-    {
-        return Err(usage(format!(
-            "{} exists; a history is never overwritten",
-            file.display()
-        )));
-    }
-
     let client = args.old_holders.apply_to(args.access.admin_client()?);
-    let deletion = keys::delete(&client, &public_keys).await?;
-
-    // Written before any output, so that every key reported as deleted has its history on disk.
-    if let Some(file) = &args.slashing_protection_out {
-        durable::create(
-            file,
-            deletion.slashing_protection.as_bytes(),
-            durable::PUBLIC,
-        )
-        .with_context(|| {
-            format!(
-                "the keys are deleted, but {} cannot be written; repeat the command",
-                file.display()
-            )
-        })?;
-    }
+    let deletion = delete(
+        &client,
+        &public_keys,
+        args.slashing_protection_out.as_deref(),
+    )
+    .await?;
 
     print_deletion(args, &public_keys, &deletion);
     // Holders record the deletion of any key, but the log only that of a key which it holds.

@@ -8,7 +8,7 @@ pub(super) struct OldHoldersArgs {
     /// For threshold keys: confirms that every holder that is no longer listed is stopped for good.
     /// One that runs again could help to sign twice
     #[arg(long)]
-    old_holders_stopped: bool,
+    pub(super) old_holders_stopped: bool,
 }
 
 impl OldHoldersArgs {

@@ -5,18 +5,13 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::{ArgGroup, Args};
-use consigner_base::file::{read as read_file, read_stream};
-use consigner_base::text;
 use consigner_client::job::{failed, usage};
 use consigner_client::{ClusterClient, QUICK_TIMEOUT};
+use consigner_cluster::policy::read;
 use consigner_directory::retired::Retired;
-use consigner_keys::generate::Address;
-use consigner_node::report::no_break_space_hint;
 use consigner_rules::Policy;
-use consigner_rules::policy::POLICY_TEXT_BYTES_MAX;
 use consigner_wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
 use serde_json::json;
-use std::io;
 use std::path::{Path, PathBuf};
 
 /// `consigner policy apply`.
@@ -168,36 +163,6 @@ async fn request_for_edits(
         },
         known_warnings,
     ))
-}
-
-/// Reads and parses the document locally, so that an error names the file's line and column.
-pub fn read(file: &Path) -> Result<(String, Policy), String> {
-    let name = if file == Path::new("-") {
-        "standard input".to_owned()
-    } else {
-        file.display().to_string()
-    };
-
-    // Allow twice the limit, because the file may be UTF-16.
-    let bytes_max = 2 * POLICY_TEXT_BYTES_MAX as u64;
-    let result = if file == Path::new("-") {
-        read_stream(io::stdin(), bytes_max)
-    } else {
-        read_file(file, bytes_max)
-    };
-    let bytes = result.map_err(|error| format!("{name} cannot be read: {error}"))?;
-    let text = text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
-
-    match Policy::parse_checked(&text, Address::verify_checksum) {
-        Ok(policy) => Ok((text.to_string(), policy)),
-        Err(error) => Err(format!(
-            "{name}:{}:{}: {}{}",
-            error.line,
-            error.column,
-            error.what,
-            no_break_space_hint(&text)
-        )),
-    }
 }
 
 /// Warnings go to stderr, so that a redirect does not hide them.

@@ -3,12 +3,8 @@
 mod apply;
 mod check;
 mod edit;
-mod first;
 mod show;
 mod token;
-
-pub(super) use apply::read;
-pub(super) use first::{FirstPolicy, fit_to_rules};
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};

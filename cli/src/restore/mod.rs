@@ -5,11 +5,12 @@ mod report;
 use crate::apply::{LoginArgs, RepairFlags};
 use crate::cluster::backup;
 use crate::exit::CommandResult;
-use crate::{durations, history, output, policy};
+use crate::{durations, output};
 use clap::{Args, ValueEnum};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::job::{failed, usage};
+use consigner_cluster::policy;
 use consigner_directory::Directory;
 use consigner_directory::restore_record::{Record, Told};
 use consigner_hosts::options::{Orders, Scope};
@@ -244,7 +245,10 @@ impl RestoreArgs {
         }
         let mut histories = Vec::new();
         for path in &told.interchanges {
-            match history::read_histories(std::slice::from_ref(path)) {
+            match consigner_operator_keys::history::read_histories(
+                std::slice::from_ref(path),
+                &crate::console::Terminal::default(),
+            ) {
                 Ok(file) => histories.push(Interchange::minimal(
                     *file.genesis_validators_root(),
                     file.reduce(),

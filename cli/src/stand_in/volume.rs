@@ -5,11 +5,12 @@
 //! be killed at any point, and no loss of files makes a used directory look new.
 
 use super::mode::{CLUSTER, DIR, HEALTH_FILE, Mode, SWITCH};
+use crate::cluster::notices::notify;
 use crate::exit::CommandResult;
-use crate::policy;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::Context as _;
 use consigner_client::job::{failed, usage};
+use consigner_cluster::policy;
 use consigner_directory::batch;
 use consigner_node::config::NetworkConfig;
 use consigner_node::config::profile::Profile;
@@ -210,7 +211,7 @@ impl Volume {
 
         if let Some(rules) = rules_max {
             let (_, mut policy) = policy::read(&marker).map_err(failed)?;
-            policy::fit_to_rules(&mut policy, rules.get());
+            policy::fit_to_rules(&mut policy, rules.get(), &notify);
             durable::replace(&marker, policy.to_yaml().as_bytes(), PUBLIC)?;
         }
 

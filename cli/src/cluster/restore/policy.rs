@@ -1,10 +1,11 @@
 //! Settles the restored policy. It admits no retired caller, and somebody can administer the new
 //! cluster: tokens are not restored, and the policy may admit only tokens.
 
-use crate::policy::{fit_to_rules, read};
+use crate::cluster::notices::notify;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
+use consigner_cluster::policy::{fit_to_rules, read};
 use consigner_directory::retired::Retired;
 use consigner_rules::policy::{AdminVerb, Operation};
 use consigner_rules::{Command, CommandBatch, Outcome, Policy, State};
@@ -57,7 +58,7 @@ pub(super) fn replace_and_check(
         (None, Some(policy)) => Policy::clone(policy),
         (None, None) => return Ok(None),
     };
-    fit_to_rules(&mut policy, state.rules_version());
+    fit_to_rules(&mut policy, state.rules_version(), &notify);
     let retired = retired.withdraw_from(&mut policy);
     if file.is_some() || !retired.is_empty() {
         set_policy(state, policy.clone())?;

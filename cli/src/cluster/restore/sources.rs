@@ -4,12 +4,12 @@
 use super::super::backup;
 use super::archive;
 use super::flags::RestoreArgs;
-use crate::history::read_histories;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
 use consigner_directory::batch;
 use consigner_directory::restore_record::PREDECESSORS_FILE;
+use consigner_operator_keys::history::read_histories;
 use consigner_raft::restore::{
     Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch,
 };
@@ -156,8 +156,8 @@ fn check_not_ahead_of_clock(files: &[Records], sources: &[Source], chain: &Netwo
 
 fn read_interchange(file: &Path, new: &ClusterIdentity) -> Result<Records> {
     let name = file.display().to_string();
-    let parsed =
-        read_histories(&[file.to_owned()]).map_err(|error| Error::new(error.to_string()))?;
+    let parsed = read_histories(&[file.to_owned()], &crate::console::Terminal::default())
+        .map_err(|error| Error::new(error.to_string()))?;
     parsed
         .check_genesis(&new.genesis_validators_root)
         .context(&name)?;

@@ -1,12 +1,13 @@
 //! `consigner cluster status --may-stop`: whether the others sign every key without some hosts.
 
-use super::{POLL_INTERVAL, Status, StatusArgs, fetch_with_verdict};
+use super::StatusArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::overview::join_escaped;
 use consigner_base::host;
 use consigner_client::job::usage;
 use consigner_client::{CallError, ClusterClient, retry};
+use consigner_cluster::health::{POLL_INTERVAL, Status, fetch_with_verdict};
 use consigner_hosts::cluster::Cluster;
 use serde_json::json;
 use std::time::Instant;
@@ -53,7 +54,7 @@ fn find_nodes(status: &Status, wanted: &str) -> CommandResult<Vec<u64>> {
     if ids.is_empty() {
         return Err(usage(format!(
             "--may-stop {wanted}: give the host, name or id of a member; {}",
-            status.describe_hosts()
+            super::describe_hosts(status)
         )));
     }
     Ok(ids)

@@ -2,7 +2,7 @@ use super::*;
 use consigner_status::{
     CertificateEnd, Description, DiskUse, Member, NodeStatus, Role, SealerHealth, TimeStatus,
 };
-use consigner_wire::{Counts, MemberStatus, Minute, Refusal};
+use consigner_wire::{ClusterStatus, Counts, MemberStatus, Minute, Overview, Refusal};
 
 fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
     let status = NodeStatus {

@@ -1,11 +1,11 @@
 //! Checks of the keyholder: what a configuration asks for, and what a running node can prove.
 
 use crate::doctor::report::CheckResult;
-use crate::enclave::{Accepted, Trust, TrustError, format_measurements};
 use consigner_client::keyholder::KeyholderEvidence;
 use consigner_node::config::Config;
 use consigner_node::config::keyholder::{KeyholderAddress, Measurements};
 use consigner_node::config::sealer::SealerKind;
+use consigner_operator_keys::trust::{Accepted, Trust, TrustError, format_measurements};
 use consigner_wire::KeyholderStatus;
 
 const IN_THE_NODE: &str = "keys are decrypted in the memory of the node; set keys.keyholder.address to move them into \

@@ -1,5 +1,5 @@
 use super::*;
-use crate::history::maxima::parse_file;
+use consigner_operator_keys::history::maxima::parse_file;
 use consigner_rules::AgreedDuty;
 use consigner_rules::command::Floor;
 use consigner_wire::{Attestation, Block, File, Validator};

@@ -11,9 +11,8 @@ mod passphrase;
 mod words;
 
 use super::harden_or_warn;
-use super::import::{BATCH, Importer, SendError};
-use crate::beacon::BeaconArgs;
-use crate::enclave::Encryption;
+use crate::console::Terminal;
+use crate::enclave::describe_encryption;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::progress::Progress;
@@ -21,10 +20,13 @@ use consigner_base::durable;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time::now_secs;
 use consigner_client::job::{failed, usage};
+use consigner_cluster::beacons::Beacons;
 use consigner_keys::generate::{
     ValidatorKeys, deposit_data_file_name, deposit_data_json, keystore_file_name, write_private,
 };
 use consigner_keys::keystore::{Kdf, Password};
+use consigner_operator_keys::import::{BATCH, Importer, SendError};
+use consigner_operator_keys::trust::Encryption;
 use consigner_rules::PublicKey;
 pub(super) use flags::GenerateArgs;
 use flags::Plan;
@@ -92,11 +94,11 @@ async fn prepare_importer(args: &GenerateArgs) -> CommandResult<Importer> {
     let mut importer = Importer::new(
         &client,
         args.enclave.trust(&args.access)?,
-        args.justified,
-        BeaconArgs::default().connect(&client).await?,
+        args.justified.justification(),
+        Beacons::connect(&client, &[]).await?,
     );
 
-    match importer.check_and_rank_nodes().await {
+    match importer.check_and_rank_nodes(&Terminal::default()).await {
         Err(error @ SendError::Refused { .. }) => {
             Err(failed(format!("nothing was generated or sent: {error}")))
         }
@@ -133,7 +135,7 @@ async fn import(
                 "not all keys are imported: {failure}. To retry, run: consigner keys import \
                  --from {out}"
             ));
-            output::stderr_line(&format!("warning: {}", super::import::MAY_SIGN_HERE));
+            output::stderr_line(&format!("warning: {}", crate::console::MAY_SIGN_HERE));
             exit = Exit::Partly;
         }
     }
@@ -281,7 +283,10 @@ impl GenerateReport {
             self.data.len()
         ));
 
-        self.encryption.into_iter().for_each(Encryption::print);
+        self.encryption
+            .map(describe_encryption)
+            .into_iter()
+            .for_each(output::line);
         if let Some(file) = &self.mnemonic_file {
             output::line(&format!(
                 "{}: the mnemonic; move it to a safe place",

@@ -3,8 +3,10 @@
 use crate::access::AccessArgs;
 use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::enclave::EnclaveArgs;
+use crate::exit::CommandResult;
 use crate::keys::old_holders::OldHoldersArgs;
 use clap::Args;
+use consigner_client::job::usage;
 use consigner_key_services::{AwsSecretsSource, AzureVaultSource, GcpSecretsSource, VaultKvSource};
 use consigner_keys::DecryptPool;
 use consigner_keys::remote::{
@@ -12,6 +14,8 @@ use consigner_keys::remote::{
 };
 use consigner_keys::source::{DirectorySource, Passwords};
 use consigner_node::config::{SourceConfig, values};
+use consigner_operator_keys::import::Supply;
+use consigner_operator_keys::trust::Trust;
 use consigner_rules::PublicKey;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -42,15 +46,8 @@ pub(crate) struct RepairArgs {
     pub(super) common: CommonArgs,
 }
 
-impl RepairArgs {
-    /// Fails unless the flags name a source of keys.
-    pub(crate) fn check_sources(&self) -> Result<(), String> {
-        self.common.source.config().map(drop)
-    }
-}
-
 /// The flags about new keys, which a repair therefore lacks.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 pub(super) struct AdditionArgs {
     /// Import only the public keys in this file, and skip the sources' other keys
     #[arg(long, value_name = "FILE")]
@@ -247,7 +244,7 @@ are missing.";
 
 impl SourceArgs {
     /// The sources that the flags name.
-    pub(in crate::keys) fn config(&self) -> Result<SourceConfig, String> {
+    pub(super) fn config(&self) -> Result<SourceConfig, String> {
         let keystores = self.from.clone().map(|keystores| DirectorySource {
             keystores,
             passwords: self.password_source(),
@@ -269,6 +266,22 @@ impl SourceArgs {
             return Err(format!("no key source specified: use {flags}"));
         }
         Ok(config)
+    }
+
+    /// Where the keys come from, and who may receive them.
+    pub(in crate::keys) fn supply(
+        &self,
+        trust: Trust,
+        beacon: &BeaconArgs,
+        justified: JustifiedArgs,
+    ) -> CommandResult<Supply> {
+        Ok(Supply {
+            sources: self.config().map_err(usage)?,
+            pool: self.pool(),
+            trust,
+            beacon_urls: beacon.beacon_url.clone(),
+            justification: justified.justification(),
+        })
     }
 
     /// The places that were searched, for messages.

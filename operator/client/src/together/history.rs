@@ -35,10 +35,8 @@ pub async fn export(
         }
     };
 
-    let Checked {
-        value: file,
-        mut doubts,
-    } = agreed_history(&holders, selection).await?;
+    let mut doubts = Vec::new();
+    let file = agreed_history(&holders, selection).await?.take(&mut doubts);
     let mut histories =
         BTreeMap::from_iter(file.reduce().into_iter().map(|it| (it.public_key, it)));
     let census = match selection {
@@ -72,7 +70,7 @@ pub async fn export(
         reason: error.to_string(),
         is_transient: false,
     })?;
-    Ok(Checked { value, doubts })
+    Ok(Checked::doubted(value, doubts))
 }
 
 /// The minimal interchange as the log has it. With threshold keys, no other signer may rely on it.
@@ -240,7 +238,12 @@ pub async fn raise(
             KeySelection::These(keys) => Checked::sure(keys.iter().copied().collect()),
             KeySelection::All => all_keys(&holders, &raised).await?,
         };
-        let histories = Vec::from_iter(keys.value.iter().map(|key| as_history(*key, marks)));
+        let histories = Vec::from_iter(
+            keys.as_ref()
+                .despite_doubts("they are returned with the result")
+                .iter()
+                .map(|key| as_history(*key, marks)),
+        );
         holders.raise(&histories, allow_future).await?;
         keys.certain().map(drop)
     };

@@ -9,62 +9,24 @@
 //! * What the operator says to protect a key reaches the holders, not only the log.
 //! * A doubt is never exit code 0. It comes as an error, or in a [`Checked`].
 
+mod checked;
 pub mod history;
 mod listing;
 pub mod resume;
 mod view;
 
+pub use checked::Checked;
 pub use listing::{KeyList, ListedKey, ListingEndpoint};
 pub use view::{ListedHost, View};
 
 use crate::holders::Holders;
 use crate::{CallError, ClusterClient, admin};
-use consigner_base::error::one_line;
 use consigner_wire::ClusterStatus;
 use consigner_wire::cluster_health::ClusterHealth;
 use consigner_wire::holder_health::HolderHealth;
 
 pub const UNMARKED: &str = "this certificate is not marked for threshold keys, so it cannot reach their holders. \
      Use the newest administrator's folder";
-
-/// A result, with the reasons why it may be wrong or may not hold.
-#[derive(Debug)]
-#[must_use]
-pub struct Checked<T> {
-    pub value: T,
-    pub doubts: Vec<String>,
-}
-
-impl<T> Checked<T> {
-    pub const fn sure(value: T) -> Self {
-        Self {
-            value,
-            doubts: Vec::new(),
-        }
-    }
-
-    /// Fails if there is a doubt.
-    pub fn certain(self) -> Result<T, CallError> {
-        if self.doubts.is_empty() {
-            return Ok(self.value);
-        }
-        Err(CallError::Holders {
-            reason: self.doubts.join("; "),
-            is_transient: false,
-        })
-    }
-
-    fn doubted(value: T, doubt: Option<String>) -> Self {
-        Self {
-            value,
-            doubts: Vec::from_iter(doubt),
-        }
-    }
-
-    fn after(value: T, check: Result<(), CallError>) -> Self {
-        Self::doubted(value, check.err().map(|it| one_line(&it)))
-    }
-}
 
 /// A fact from the cluster's status. With threshold keys, each node speaks only for itself.
 pub async fn fact<T: Clone + PartialEq>(

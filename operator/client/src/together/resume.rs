@@ -11,23 +11,24 @@ use consigner_rules::threshold::resume::{
     Bounds, awaited_epoch, awaited_floor, confirmed_time, would_stop_votes,
 };
 use consigner_rules::timeline::operator::Justified;
+use consigner_safety::resume::{self, Call, Doubt, calls};
 use consigner_wire::{ClusterStatus, Number, Resume, ResumeFloor, Resumed, Wait, path};
 use http::StatusCode;
 
 const SEEMS_STALLED: &str = "the holders have not taken the log's floor, because it would refuse the votes of a \
      stalled chain. Repeat the command with --beacon-url or --justified-epoch instead of --at-epoch";
 
-pub struct Order {
+pub struct FloorRequest {
     pub at: Option<Number>,
     pub justified: Justified,
     pub allow_future: bool,
     pub allow_lower_source: bool,
     pub no_other_signer: bool,
-    /// With this, an order without a justified epoch means that the chain has not stalled.
+    /// With this, a request without a justified epoch means that the chain has not stalled.
     pub has_asked_chain: bool,
 }
 
-impl Order {
+impl FloorRequest {
     /// The request for the log, which also has what a pause implies. The holders get none of that, because
     /// any member can forge a pause.
     fn for_log(&self, has_holders: bool) -> Resume {
@@ -50,7 +51,7 @@ pub enum Outcome {
     Resumed(Resumed),
     /// No floor lasts longer than this one, but the hosts do not confirm that all keys have it.
     Lowered(Resumed),
-    /// The order has asked nothing of the log. The holders have caught up with it.
+    /// The request has asked nothing of the log. The holders have caught up with it.
     NotStalled,
 }
 
@@ -76,9 +77,12 @@ pub async fn change_holds(
 }
 
 /// With threshold keys, an empty request only has the holders catch up with the log.
-pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Outcome>, CallError> {
-    let source = order.justified.for_all_floors();
-    let request = &order.for_log(client.has_threshold_keys());
+pub async fn resume(
+    client: &ClusterClient,
+    floors: &FloorRequest,
+) -> Result<Checked<Outcome>, CallError> {
+    let source = floors.justified.for_all_floors();
+    let request = &floors.for_log(client.has_threshold_keys());
     let Some(holders) = client.holders()? else {
         let check = holders_to_tell(client).await.map(drop);
         return match (client.post(path::RESUME, request).await, check) {
@@ -94,61 +98,100 @@ pub async fn resume(client: &ClusterClient, order: &Order) -> Result<Checked<Out
     };
 
     let is_paused = is_awaited(client).await?.certain().unwrap_or(false);
-    let is_guess = !order.has_asked_chain && source.is_none();
-    let Checked {
-        value: bounds,
-        doubts,
-    } = bounds_for_holders(client, &holders, order, is_paused, is_guess).await;
-    if request.at.is_none() && request.justified_epoch.is_none() {
-        let mut checked = Checked::after(Outcome::NotStalled, holders.enforce_floor(bounds).await);
-        let logged = logged_floor(client).await;
-        checked.doubts.extend(shorter_wait(bounds, logged));
-        checked.doubts.extend(longer_wait(client, logged).await);
-        return Ok(checked);
-    }
+    let is_guess = !floors.has_asked_chain && source.is_none();
+    let mut doubts = Vec::new();
+    let bounds = bounds_for_holders(client, &holders, floors, is_paused, is_guess)
+        .await
+        .take(&mut doubts);
+    let asks_log = request.at.is_some() || request.justified_epoch.is_some();
+    let (answer, failure) =
+        make_calls(client, &holders, floors, bounds, calls(asks_log, is_paused)).await?;
+    let mut found: Vec<String> = Vec::new();
+    found.extend(failure.map(|error| match one_line(&error) {
+        reason if asks_log => {
+            format!("a holder keeps its floors until the command is repeated: {reason}")
+        }
+        reason => reason,
+    }));
 
-    if is_paused {
-        // First, because a repeated command would no longer find the cluster paused. Nothing is lowered
-        // before a node has checked the request.
-        let raised = Bounds {
-            at_most: None,
-            ..bounds
-        };
-        let _judged_below = holders.bound_floor(raised).await;
-    }
-
-    let answer = resume_at(client, request).await?;
-    if let Err(reason) = &answer
-        && is_awaited(client).await?.value
-    {
-        return Err(CallError::Status {
-            url: client.last_endpoint(),
-            status: StatusCode::CONFLICT,
-            message: reason.clone(),
+    let logged = logged_floor(client).await;
+    // A repeated command finds the holders' source raised already.
+    let guesses_source = is_guess && doubts.is_empty();
+    for doubt in resume::doubts(asks_log, floors.at.is_some(), guesses_source) {
+        // After a change of the log, the first doubt may be the cause of the others.
+        if asks_log && !found.is_empty() {
+            break;
+        }
+        found.extend(match doubt {
+            Doubt::MissedEpoch => missed_epoch(request, bounds),
+            Doubt::ShorterWait => shorter_wait(bounds, logged),
+            Doubt::LongerWait => longer_wait(client, logged).await,
+            Doubt::RefusedSource => refused_source(&holders.census([]).await, bounds, logged),
         });
     }
+    if !asks_log {
+        return Ok(Checked::doubted(Outcome::NotStalled, found));
+    }
 
-    let check = tell_holders(client, &holders, order, bounds).await;
-    let doubt = check.err().map(|error| {
-        format!(
-            "a holder keeps its floors until the command is repeated: {}",
-            one_line(&error)
-        )
-    });
-    let mut doubt = doubt.or_else(|| missed_epoch(request, bounds));
-    let logged = logged_floor(client).await;
-    doubt = doubt.or_else(|| shorter_wait(bounds, logged));
-    if doubt.is_none() && order.at.is_none() {
-        doubt = longer_wait(client, logged).await;
-    }
-    if doubt.is_none() && doubts.is_empty() && is_guess {
-        // A repeated command finds the holders' source raised already.
-        doubt = refused_source(&holders.census([]).await, bounds, logged);
-    }
     let reports = holders.resume_floors().await;
-    Ok(Checked {
-        value: confirmed(answer.unwrap_or_default(), source, bounds, logged, &reports),
-        doubts: doubts.into_iter().chain(doubt).collect(),
+    let outcome = confirmed(answer, source, bounds, logged, &reports);
+    Ok(Checked::doubted(outcome, doubts.into_iter().chain(found)))
+}
+
+/// Returns the log's answer, and the first failure of a holder.
+async fn make_calls(
+    client: &ClusterClient,
+    holders: &Holders<'_>,
+    floors: &FloorRequest,
+    bounds: Bounds,
+    calls: &[Call],
+) -> Result<(Resumed, Option<CallError>), CallError> {
+    let request = &floors.for_log(true);
+    let mut answer = Resumed::default();
+    let mut failure = None;
+    for call in calls {
+        match call {
+            Call::Raise => {
+                let raised = Bounds {
+                    at_most: None,
+                    ..bounds
+                };
+                let _shown_by_a_later_call = holders.bound_floor(raised).await;
+            }
+            Call::Log => answer = resume_log(client, request).await?,
+            Call::Confirm => {
+                if let Err(error) = confirm(client, holders, request).await {
+                    return Ok((answer, Some(error)));
+                }
+            }
+            Call::Bound => failure = failure.or(holders.enforce_floor(bounds).await.err()),
+            Call::Correct => {
+                let corrected = holders
+                    .correct_floors(floors.justified.for_all_floors())
+                    .await;
+                failure = failure.or(corrected.all().err());
+            }
+        }
+    }
+    Ok((answer, failure))
+}
+
+/// A log that has no floor to correct is no failure, unless the cluster still waits.
+async fn resume_log(client: &ClusterClient, request: &Resume) -> Result<Resumed, CallError> {
+    let message = match resume_at(client, request).await? {
+        Ok(resumed) => return Ok(resumed),
+        Err(message) => message,
+    };
+    if !is_awaited(client)
+        .await?
+        .despite_doubts("the nodes must confirm it before a holder is told")
+    {
+        return Ok(Resumed::default());
+    }
+    Err(CallError::Status {
+        url: client.last_endpoint(),
+        status: StatusCode::CONFLICT,
+        message,
     })
 }
 
@@ -213,8 +256,7 @@ fn shorter_wait(bounds: Bounds, logged: Option<Floor>) -> Option<String> {
     ))
 }
 
-/// Says so if the holders wait beyond the log's floor. A member, or a command of 0.4.0, can shorten
-/// only the log's floor.
+/// Says so if the holders wait beyond the log's floor. A member can shorten only the log's floor.
 pub async fn longer_wait(client: &ClusterClient, logged: Option<Floor>) -> Option<String> {
     let holders = client.holders().ok()??;
     let epoch = awaited_epoch(&holders.resume_floors().await, logged)?;
@@ -241,7 +283,8 @@ async fn logged_floor(client: &ClusterClient) -> Option<Floor> {
             .reports()
             .find_map(|it| it.description.time.as_ref()?.last_floor)
     };
-    fact(client, read).await.ok()?.value
+    let floor = fact(client, read).await.ok()?;
+    floor.despite_doubts("the hosts that answer agree, and the calls report a silent one")
 }
 
 /// The inner error is the node's reason why the log has no floor to correct.
@@ -262,11 +305,11 @@ async fn resume_at(
 async fn bounds_for_holders(
     client: &ClusterClient,
     holders: &Holders<'_>,
-    order: &Order,
+    floors: &FloorRequest,
     is_paused: bool,
     is_guess: bool,
 ) -> Checked<Bounds> {
-    let epoch = order.at.as_ref().map(|at| match at {
+    let epoch = floors.at.as_ref().map(|at| match at {
         Number::Whole(epoch) => *epoch,
         Number::Text(_) => 0,
     });
@@ -293,14 +336,11 @@ async fn bounds_for_holders(
     Checked::doubted(raised, refused_source(&census, raised, kept.at_least))
 }
 
-async fn tell_holders(
+async fn confirm(
     client: &ClusterClient,
     holders: &Holders<'_>,
-    order: &Order,
-    bounds: Bounds,
+    request: &Resume,
 ) -> Result<(), CallError> {
-    let request = &order.for_log(true);
-    // An honest node checks the justified epoch before any holder lowers a floor to it.
     holders
         .confirm(async |node| resume_at(node, request).await.map(|_| true))
         .await?;
@@ -313,13 +353,7 @@ async fn tell_holders(
             is_transient: false,
         });
     }
-
-    // In this order, no key is without the floor for a moment, and a new floor gets the justified epoch.
-    let enforced = holders.enforce_floor(bounds).await;
-    let corrected = holders
-        .correct_floors(order.justified.for_all_floors())
-        .await;
-    enforced.and_then(|()| corrected.all().map(drop))
+    Ok(())
 }
 
 #[cfg(test)]

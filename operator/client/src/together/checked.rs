@@ -1,0 +1,64 @@
+//! An answer that not every host has confirmed.
+
+use crate::CallError;
+use consigner_base::error::one_line;
+
+/// A result, with the reasons why it may be wrong or may not hold.
+///
+/// The value is private, so each caller must say what becomes of the doubts.
+#[derive(Debug)]
+#[must_use]
+pub struct Checked<T> {
+    value: T,
+    pub doubts: Vec<String>,
+}
+
+impl<T> Checked<T> {
+    pub const fn sure(value: T) -> Self {
+        Self {
+            value,
+            doubts: Vec::new(),
+        }
+    }
+
+    /// Fails if there is a doubt.
+    pub fn certain(self) -> Result<T, CallError> {
+        if self.doubts.is_empty() {
+            return Ok(self.value);
+        }
+        Err(CallError::Holders {
+            reason: self.doubts.join("; "),
+            is_transient: false,
+        })
+    }
+
+    /// The value. Its doubts are added to those that the caller will report.
+    pub fn take(self, doubts: &mut Vec<String>) -> T {
+        doubts.extend(self.doubts);
+        self.value
+    }
+
+    /// The value, for a caller that can do no harm with a wrong one, and says why.
+    pub fn despite_doubts(self, _because: &'static str) -> T {
+        self.value
+    }
+
+    pub fn as_ref(&self) -> Checked<&T> {
+        Checked::doubted(&self.value, self.doubts.clone())
+    }
+
+    pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Checked<U> {
+        Checked::doubted(change(self.value), self.doubts)
+    }
+
+    pub(super) fn doubted(value: T, doubts: impl IntoIterator<Item = String>) -> Self {
+        Self {
+            value,
+            doubts: doubts.into_iter().collect(),
+        }
+    }
+
+    pub(super) fn after(value: T, check: Result<(), CallError>) -> Self {
+        Self::doubted(value, check.err().map(|it| one_line(&it)))
+    }
+}

@@ -1,0 +1,142 @@
+//! Asks a cluster whether it is healthy enough for a restart.
+
+mod holders;
+
+use consigner_base::host;
+use consigner_client::admin::{self, Endpoint};
+use consigner_client::{CallError, ClusterClient};
+use consigner_wire::{ClusterStatus, Finding, Level, Overview};
+use http::StatusCode;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// How often to ask again while waiting, or watching.
+pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What the members report, and what the other hosts say to that.
+#[derive(serde::Serialize)]
+pub struct Status {
+    #[serde(flatten)]
+    pub cluster: ClusterStatus,
+    /// Which cluster answers at each endpoint.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<Endpoint>,
+    /// Absent if it was not fetched; included in JSON only with `--watch`.
+    #[serde(flatten)]
+    pub overview: Option<Overview>,
+    /// What only the holders of threshold keys have told.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub holder_findings: Vec<Finding>,
+}
+
+impl Status {
+    /// The name and the host of each member. For a silent one, only the overview has them.
+    pub fn hosts(&self) -> BTreeMap<u64, [&str; 2]> {
+        let rows = self.overview.iter().flat_map(|it| &it.members);
+        let known = rows.filter_map(|it| Some((it.id, [it.name.as_str(), it.host.as_ref()?])));
+        let reported = self.cluster.reports();
+        let reported = reported.map(|it| {
+            (
+                it.id,
+                [it.member.name.as_str(), host::of(&it.member.peer_addr)],
+            )
+        });
+        known.chain(reported).collect()
+    }
+
+    pub fn add_holder_findings(&mut self, findings: Vec<Finding>) {
+        if let Some(overview) = &mut self.overview {
+            if let Some(worst) = findings.first().filter(|it| it.level > Level::Notice) {
+                let verdict = &mut overview.verdict;
+                // The nodes' summary says how many of them may fail, whatever else is wrong.
+                "The holders do not confirm the nodes' report, so stop no node yet."
+                    .clone_into(&mut verdict.summary);
+                if worst.level >= verdict.level {
+                    verdict.level = worst.level;
+                    verdict.headline = format!("The nodes are ready, but {}", worst.what);
+                }
+            }
+            overview
+                .findings
+                .retain(|known| findings.iter().all(|it| it.what != known.what));
+            overview.findings.splice(0..0, findings.iter().cloned());
+            overview.findings.sort_by_key(|it| Reverse(it.level));
+        }
+        self.holder_findings = findings;
+    }
+}
+
+pub fn is_healthy(status: &Status) -> bool {
+    holders::are_nodes_healthy(&status.cluster)
+        && status
+            .holder_findings
+            .iter()
+            .all(|it| it.level <= Level::Notice)
+        && admin::are_one_cluster(&status.endpoints)
+}
+
+/// Polls until the status is healthy, the deadline passes, or a permanent error occurs.
+pub async fn poll_until_healthy(
+    client: &ClusterClient,
+    needs_verdict: bool,
+    wait: Duration,
+) -> Result<Status, CallError> {
+    let deadline = Instant::now() + wait;
+    loop {
+        let mut fetched = if needs_verdict {
+            fetch_with_verdict(client).await
+        } else {
+            fetch_status(client).await
+        };
+        // The holders cannot make an unhealthy status healthy, and a silent one would delay it.
+        if let Ok(status) = &mut fetched
+            && is_healthy(status)
+        {
+            status.add_holder_findings(holders::check(client, &status.cluster).await);
+        }
+        let is_final = match &fetched {
+            Ok(status) => is_healthy(status),
+            Err(error) => !error.is_transient(),
+        };
+        if is_final || Instant::now() >= deadline {
+            return fetched;
+        }
+
+        // Polling is needed because nodes do not announce readiness. A shorter interval would
+        // exhaust the overview's rate limit.
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn fetch_status(client: &ClusterClient) -> Result<Status, CallError> {
+    Ok(Status {
+        endpoints: admin::endpoints(client).await,
+        cluster: admin::status(client).await?,
+        overview: None,
+        holder_findings: Vec::new(),
+    })
+}
+
+/// Fetches the status with the overview, or without it when rate-limited. Open status pages share
+/// the overview's rate limit and must not make this command fail.
+pub async fn fetch_with_verdict(client: &ClusterClient) -> Result<Status, CallError> {
+    match fetch_overview(client).await {
+        Err(CallError::Status {
+            status: StatusCode::TOO_MANY_REQUESTS,
+            ..
+        }) => fetch_status(client).await,
+        fetched => fetched,
+    }
+}
+
+pub async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
+    let endpoints = admin::endpoints(client).await;
+    let (cluster, overview) = admin::overview(client, &endpoints).await?;
+    Ok(Status {
+        cluster,
+        endpoints,
+        overview: Some(overview),
+        holder_findings: Vec::new(),
+    })
+}

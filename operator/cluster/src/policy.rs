@@ -1,0 +1,167 @@
+//! Reads a policy document, and gives a new cluster its first one.
+
+use crate::{Notice, Notify};
+use consigner_base::error::one_line;
+use consigner_base::file::{read as read_file, read_stream};
+use consigner_base::text;
+use consigner_client::job::{JobResult, failed, usage};
+use consigner_client::{CallError, ClusterClient, admin, retry};
+use consigner_keys::generate::Address;
+use consigner_node::report::no_break_space_hint;
+use consigner_rules::command::RULES_WITH_BACKUP_RIGHT;
+use consigner_rules::policy::{AdminVerb, Grant, Operation, POLICY_TEXT_BYTES_MAX};
+use consigner_rules::{Policy, RULES_VERSION};
+use consigner_wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
+use http::StatusCode;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// How long to retry, since a newly formed cluster must first elect a leader.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A valid document, read before the cluster is formed.
+pub struct FirstPolicy {
+    file: PathBuf,
+    policy: Policy,
+}
+
+impl FirstPolicy {
+    /// Reads and parses the file.
+    pub fn read(file: PathBuf) -> JobResult<Self> {
+        let (_, policy) = read(&file).map_err(usage)?;
+        Ok(Self { file, policy })
+    }
+
+    /// Applies the policy, unless the cluster already has one. A cluster that holds keys
+    /// (`is_in_use`) is left unchanged too, so that its clients keep their access.
+    pub async fn apply(
+        &self,
+        client: &ClusterClient,
+        is_in_use: bool,
+        notify: Notify<'_>,
+    ) -> JobResult<()> {
+        let applied = retry(APPLY_TIMEOUT, CallError::is_transient, || {
+            self.try_to_apply(client, is_in_use, notify)
+        })
+        .await;
+
+        applied.map_err(|error| {
+            failed(format!(
+                "the cluster is formed, but its policy was not applied: {}. Run `consigner policy apply {}`",
+                one_line(&error),
+                self.file.display()
+            ))
+        })
+    }
+
+    async fn try_to_apply(
+        &self,
+        client: &ClusterClient,
+        is_in_use: bool,
+        notify: Notify<'_>,
+    ) -> Result<(), CallError> {
+        let version = match client.get(path::POLICY).await {
+            Ok(CurrentPolicy {
+                policy: None,
+                version,
+                ..
+            }) => version,
+            // Without a policy an administrator may do everything, so a refusal also means that
+            // there is one.
+            Ok(_)
+            | Err(CallError::Status {
+                status: StatusCode::FORBIDDEN,
+                ..
+            }) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+
+        if is_in_use {
+            notify(Notice::PolicyNotApplied(self.file.clone()));
+            return Ok(());
+        }
+
+        let request = ApplyPolicy {
+            policy: self.document_for(client, notify).await?,
+            dry_run: false,
+            replaces: Some(version),
+        };
+        match client.post(path::POLICY_APPLY, &request).await {
+            Ok(PolicyApplied { .. }) => Ok(()),
+            // Another run of the command may have been faster.
+            Err(
+                error @ CallError::Status {
+                    status: StatusCode::CONFLICT,
+                    ..
+                },
+            ) => {
+                let current: CurrentPolicy = client.get(path::POLICY).await?;
+                current.policy.map(drop).ok_or(error)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn document_for(
+        &self,
+        client: &ClusterClient,
+        notify: Notify<'_>,
+    ) -> Result<String, CallError> {
+        let status = admin::status(client).await?;
+        let rules = status.reports().map(|node| node.rules_max).min();
+        let mut policy = self.policy.clone();
+        fit_to_rules(&mut policy, rules.unwrap_or(RULES_VERSION), notify);
+        Ok(policy.to_yaml())
+    }
+}
+
+/// A new cluster that is held below [`RULES_WITH_BACKUP_RIGHT`] would refuse the policy of `init`, and
+/// then admit no client. Its only right to take backups is `admin.cluster`.
+pub fn fit_to_rules(policy: &mut Policy, rules: u32, notify: Notify<'_>) {
+    if rules >= RULES_WITH_BACKUP_RIGHT {
+        return;
+    }
+
+    let backup = Grant::One(Operation::Admin(AdminVerb::Backup));
+    let cluster = Grant::One(Operation::Admin(AdminVerb::Cluster));
+    for (name, role) in &mut policy.roles {
+        if role.operations.remove(&backup) {
+            role.operations.insert(cluster);
+            notify(Notice::RoleWidened {
+                role: name.clone(),
+                rules,
+            });
+        }
+    }
+}
+
+/// Reads and parses the document locally, so that an error names the file's line and column.
+pub fn read(file: &Path) -> Result<(String, Policy), String> {
+    let name = if file == Path::new("-") {
+        "standard input".to_owned()
+    } else {
+        file.display().to_string()
+    };
+
+    // Allow twice the limit, because the file may be UTF-16.
+    let bytes_max = 2 * POLICY_TEXT_BYTES_MAX as u64;
+    let result = if file == Path::new("-") {
+        read_stream(io::stdin(), bytes_max)
+    } else {
+        read_file(file, bytes_max)
+    };
+    let bytes = result.map_err(|error| format!("{name} cannot be read: {error}"))?;
+    let text = text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
+
+    match Policy::parse_checked(&text, Address::verify_checksum) {
+        Ok(policy) => Ok((text.to_string(), policy)),
+        Err(error) => Err(format!(
+            "{name}:{}:{}: {}{}",
+            error.line,
+            error.column,
+            error.what,
+            no_break_space_hint(&text)
+        )),
+    }
+}

@@ -1,0 +1,124 @@
+//! What a job tells the operator while it runs, and what it asks.
+
+use consigner_client::job::JobResult;
+use consigner_keys::source::Progress;
+use consigner_rules::PublicKey;
+use serde::Serialize;
+use std::path::Path;
+
+pub trait Console {
+    fn tell(&self, event: Event<'_>);
+    /// Fails unless the operator agrees. The job has changed nothing by then.
+    fn confirm(&self, question: Question<'_>) -> JobResult<()>;
+}
+
+#[derive(Clone, Copy)]
+pub enum Event<'a> {
+    /// A remark of a key source, a node or a holder.
+    Warning(&'a str),
+    /// The job tries again, for this reason.
+    Waiting(&'a str),
+    /// This file among the histories is a client's own database, which is not read.
+    SkippedDatabase(&'a Path),
+    /// The history names so many validators without any record.
+    Unrecorded(usize),
+    /// This node gets no secret, for the reason in the text.
+    NotTrusted(&'a str),
+    Splitting {
+        holders: usize,
+    },
+    /// So many keys that sign now get new shares, and pause until the next epoch.
+    NewShares(usize),
+    Decrypted(&'a Progress),
+    /// A signal has come. The batch is finished first, so that no key is left without shares.
+    FinishingBatch,
+    /// The operator has accepted a key that no source has.
+    AcceptedUnknownKey(PublicKey),
+    Imported(&'a KeyOutcome),
+    /// The import of some keys has failed, but they may sign here all the same.
+    SomeFailed {
+        is_repair: bool,
+    },
+    ErasingWholeKeys,
+    Rewrapped {
+        done: u64,
+        total: u64,
+    },
+    /// Something that the operator must know before agreeing to a move.
+    MoveWarning(&'a str),
+    /// A batch of so many keys has reached this stage of its move.
+    Moving(usize, Stage),
+    Moved(&'a MoveOutcome),
+}
+
+/// A key has no signer from the first stage of its move to the last.
+#[derive(Debug, Clone, Copy)]
+pub enum Stage {
+    DisablingInWeb3Signer,
+    Importing,
+    Imported,
+    Deleting,
+    EnablingInWeb3Signer,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Question<'a> {
+    /// The holders are new, so only the log says that these keys are the cluster's.
+    Unconfirmed(&'a [PublicKey]),
+    /// An import that repairs keys would also add these.
+    AlsoAdds {
+        repaired: usize,
+        added: &'a [PublicKey],
+    },
+    /// The history lets these deleted keys back in.
+    Returning(&'a [PublicKey]),
+    /// The cluster could not be asked which keys are deleted, for this reason.
+    MayReturn(&'a str),
+    #[cfg(feature = "postgres")]
+    TakeOver {
+        keys: &'a [PublicKey],
+        has_shares: bool,
+    },
+    #[cfg(feature = "postgres")]
+    HandBack(&'a [PublicKey]),
+}
+
+/// What happened to one key of an import.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct KeyOutcome {
+    /// File or name of the secret.
+    pub origin: String,
+    /// The validator, if known.
+    pub pubkey: Option<PublicKey>,
+    /// `imported`, `duplicate`, `skipped` or `error`.
+    pub status: &'static str,
+    /// The reason for the status.
+    pub message: Option<String>,
+    /// Whether the message says that the history proves two signers.
+    #[serde(skip)]
+    pub(crate) had_two_signers: bool,
+}
+
+/// What happened to one key of a move.
+#[derive(Debug, Serialize)]
+pub struct MoveOutcome {
+    /// The validator; may be unknown for a file that fails to decrypt.
+    pub pubkey: Option<PublicKey>,
+    pub status: &'static str,
+    pub message: Option<String>,
+    /// `None` if it is not known.
+    pub seconds_without_signer: Option<f64>,
+}
+
+/// For tests of what no operator watches.
+#[cfg(test)]
+pub(crate) struct Silent;
+
+#[cfg(test)]
+impl Console for Silent {
+    fn tell(&self, _: Event<'_>) {}
+
+    fn confirm(&self, _: Question<'_>) -> JobResult<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,151 @@
+//! Sends batches of secret keys to the cluster while later keys are still being decrypted.
+//!
+//! A batch that gets no response is sent again, which is harmless. After a batch has failed
+//! permanently, no further batches are sent.
+
+use super::history::History;
+use super::importer::Importer;
+use crate::console::KeyOutcome;
+use consigner_base::error::Result;
+use consigner_keys::SecretKey;
+use consigner_rules::PublicKey;
+use consigner_wire::KeyStatus;
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use tokio::sync::mpsc;
+
+/// Keys per request: few enough for a quick answer, and enough that round trips do not dominate.
+pub const BATCH: usize = 100;
+
+/// A decrypted key, with the file or secret name it came from.
+pub struct OpenedKey {
+    pub(super) origin: String,
+    pub public_key: PublicKey,
+    pub secret: SecretKey,
+}
+
+/// The keys that would be refused without their history.
+#[derive(Default)]
+pub(super) struct DeletedKeys {
+    /// The history lets these back in.
+    pub(super) returning: Vec<PublicKey>,
+    /// The others, with the reasons.
+    pub(super) refused: BTreeMap<PublicKey, String>,
+}
+
+/// What all batches of a command share.
+pub(super) struct Sender<'a> {
+    pub(super) importer: &'a Importer,
+    pub(super) history: Option<&'a History>,
+    pub(super) accept: &'a [PublicKey],
+}
+
+impl Sender<'_> {
+    /// Sends batches until the channel closes. After the first failure, stores the reason in
+    /// `abort_reason` and reports all remaining keys as unconfirmed.
+    pub(super) async fn send_all(
+        &self,
+        mut batches: mpsc::Receiver<Vec<OpenedKey>>,
+        abort_reason: &OnceLock<String>,
+    ) -> Vec<KeyOutcome> {
+        let mut outcomes = Vec::new();
+        while let Some(batch) = batches.recv().await {
+            let result = match abort_reason.get() {
+                Some(reason) => Err(reason),
+                None => self
+                    .send_batch(&batch)
+                    .await
+                    .map_err(|error| abort_reason.get_or_init(|| error.to_string())),
+            };
+            let batch = batch.into_iter();
+            match result {
+                Ok(statuses) => outcomes.extend(
+                    batch
+                        .zip(statuses)
+                        .map(|(key, status)| key_outcome(key, status)),
+                ),
+                Err(reason) => outcomes.extend(batch.map(|key| unconfirmed_outcome(key, reason))),
+            }
+        }
+        outcomes
+    }
+
+    pub(super) async fn find_deleted(&self, keys: &[PublicKey]) -> Result<DeletedKeys> {
+        let mut deleted = DeletedKeys::default();
+        let Some(history) = self.history else {
+            return Ok(deleted);
+        };
+
+        for batch in keys.chunks(BATCH) {
+            let without = self.rejected(batch, None).await?;
+            if !without.is_empty() {
+                let with = self
+                    .rejected(batch, Some(&history.interchange_for(batch)))
+                    .await?;
+                // A paused cluster objects to every whole key, and yet takes it. So the history has
+                // also lifted an objection if it leaves another one.
+                let returning = without.iter().filter(|(key, before)| match with.get(key) {
+                    Some(after) => !self.importer.splits_keys() && after != *before,
+                    None => true,
+                });
+                deleted.returning.extend(returning.map(|(key, _)| *key));
+                deleted.refused.extend(with);
+            }
+        }
+        Ok(deleted)
+    }
+
+    async fn rejected(
+        &self,
+        batch: &[PublicKey],
+        history: Option<&str>,
+    ) -> Result<BTreeMap<PublicKey, String>> {
+        let terms = self.importer.terms(history, self.accept);
+        let rejected = self.importer.rejected_keys(batch, terms).await?.into_iter();
+        Ok(rejected
+            .filter_map(|it| Some((it.pubkey?.parse().ok()?, it.message.unwrap_or_default())))
+            .collect())
+    }
+
+    /// Returns a status for each key of the batch.
+    async fn send_batch(&self, batch: &[OpenedKey]) -> Result<Vec<KeyStatus>> {
+        let keys = Vec::from_iter(batch.iter().map(|opened| opened.public_key));
+        self.importer.refresh_justified().await?;
+        if self.importer.splits_whole_keys {
+            self.importer.pass_history_to_holders(&keys).await?;
+        }
+
+        let secrets: Vec<&SecretKey> = batch.iter().map(|opened| &opened.secret).collect();
+        let interchange = self.history.map(|history| history.interchange_for(&keys));
+        let accept = Vec::from_iter(self.accept.iter().filter(|key| keys.contains(key)).copied());
+        Ok(self
+            .importer
+            .send(&secrets, interchange.as_deref(), &accept)
+            .await?)
+    }
+}
+
+fn key_outcome(key: OpenedKey, result: KeyStatus) -> KeyOutcome {
+    let status = match result.status.as_str() {
+        "imported" => "imported",
+        "duplicate" => "duplicate",
+        _ => "error",
+    };
+    let message = result.message.filter(|message| !message.is_empty());
+
+    KeyOutcome {
+        origin: key.origin,
+        pubkey: Some(key.public_key),
+        status,
+        message,
+        had_two_signers: false,
+    }
+}
+
+fn unconfirmed_outcome(key: OpenedKey, reason: &str) -> KeyOutcome {
+    KeyOutcome::failed(
+        key.origin,
+        Some(key.public_key),
+        format!("could not confirm the import; repeat the command: {reason}"),
+    )
+}

@@ -1,0 +1,443 @@
+//! Imports and repairs keys. They are decrypted on this machine, so that no signing node spends CPU and
+//! memory on scrypt, and sent in batches.
+//!
+//! ```text
+//! gather -> select -> ask the chain and the operator -> decrypt -> batches
+//! ```
+//! Running a command again resumes it, because keys that need nothing are not decrypted again. No
+//! secret is written to disk.
+
+mod batch;
+mod history;
+mod importer;
+mod opening;
+mod report;
+mod selection;
+mod shares;
+
+pub use batch::BATCH;
+pub use importer::{Importer, SendError};
+pub use report::ImportReport;
+pub use selection::Scope;
+#[cfg(feature = "postgres")]
+pub(crate) use {batch::OpenedKey, opening::decrypt_next};
+
+use crate::console::{Console, Event, KeyOutcome, Question};
+use crate::trust::Trust;
+use crate::{interrupt, rewrap};
+use batch::{DeletedKeys, Sender};
+use consigner_base::error::{Context as _, Result, one_line};
+use consigner_client::job::{JobResult, usage};
+use consigner_client::keys::{self, ImportTerms};
+use consigner_client::together::View;
+use consigner_client::{CallError, ClusterClient};
+use consigner_cluster::beacons::{Beacons, Justification};
+use consigner_keys::DecryptPool;
+use consigner_keys::source::{Leftover, LeftoverKind, LoosePermissions};
+use consigner_node::config::SourceConfig;
+use consigner_node::source;
+use consigner_rules::PublicKey;
+use consigner_rules::threshold::view::KeyView;
+use history::History;
+use http::StatusCode;
+use opening::Opening;
+use report::{DUPLICATE, SKIPPED};
+use selection::Selection;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use tokio::sync::mpsc;
+
+const NOTHING_SENT: &str = "nothing was sent";
+
+/// Where keys come from, and who may receive them.
+#[derive(Clone)]
+pub struct Supply {
+    pub sources: SourceConfig,
+    pub pool: DecryptPool,
+    pub trust: Trust,
+    /// The beacon nodes that tell the source epoch of a new floor.
+    pub beacon_urls: Vec<String>,
+    pub justification: Justification,
+}
+
+impl Supply {
+    /// Checks the beacon nodes, but no node of the cluster yet.
+    pub(crate) async fn importer(&self, client: &ClusterClient) -> Result<Importer> {
+        let beacons = Beacons::connect(client, &self.beacon_urls).await?;
+        Ok(Importer::new(
+            client,
+            self.trust.clone(),
+            self.justification,
+            beacons,
+        ))
+    }
+}
+
+#[derive(Clone)]
+pub struct ImportRequest {
+    pub supply: Supply,
+    pub scope: Scope,
+    /// Replaces the shares even of keys that all holders have.
+    pub fresh_shares: bool,
+    /// Interchange files, or directories of them, that are merged before a key is enabled.
+    pub histories: Option<Vec<PathBuf>>,
+    /// The keys to take although they were deleted here, or had two signers.
+    pub accept: Vec<PublicKey>,
+}
+
+/// Imports what the sources offer within the scope. Fails only before the first key is sent.
+pub async fn import(
+    client: &ClusterClient,
+    request: &ImportRequest,
+    console: &dyn Console,
+) -> JobResult<ImportReport> {
+    let ImportRequest { supply, scope, .. } = request;
+    let history = request
+        .histories
+        .as_deref()
+        .map(|paths| History::read(paths, console));
+    let history = history.transpose().map_err(usage)?;
+    let history = history.as_ref();
+    if let Some(history) = history.filter(|history| history.unrecorded > 0) {
+        console.tell(Event::Unrecorded(history.unrecorded));
+    }
+
+    if matches!(scope, Scope::Split(_)) && !client.has_threshold_keys() {
+        return Err(usage(
+            "--split: this certificate is not for a cluster with threshold keys. First run `consigner \
+             init update --threshold` and `consigner apply`, and use the new administrator's folder",
+        ));
+    }
+    let mut importer = connect(request, client, console).await?;
+    let gathered = source::gather(&supply.sources, LoosePermissions::Warn).await;
+    let offered = Vec::from_iter(gathered.candidates.iter().filter_map(|it| it.public_key));
+
+    let mut report = ImportReport::default();
+    report.warnings = describe_unread_files(request, &gathered.leftovers);
+    let view = View::take(client, &offered).await?;
+    importer.repairable = view.repairable();
+    if view.has_holders() {
+        let count = view.hosts().len();
+        view.require_holders(count).context(NOTHING_SENT)?;
+        console.tell(Event::Splitting { holders: count });
+        report
+            .warnings
+            .extend(shares::warnings(client, &view).await);
+        let whole = view.select(KeyView::is_whole).len();
+        if matches!(scope, Scope::Repair) && whole > 0 {
+            report.warnings.push(format!(
+                "{whole} keys are still whole on every host, so no repair protects them from an \
+                 intruder; `consigner keys list` names them, and --split splits them"
+            ));
+        }
+    }
+    for (source, error) in gathered.failures() {
+        report.sources_failed += 1;
+        report.add(
+            KeyOutcome::failed(source.to_owned(), None, one_line(error)),
+            console,
+        );
+    }
+
+    let selection = Arc::new(Selection::new(&view, scope.clone(), request.fresh_shares));
+    importer.splits_whole_keys = selection.is_split();
+    importer.repairable.extend(&selection.to_split);
+    let mut opening = Opening::new(
+        gathered.candidates,
+        supply.pool.clone(),
+        Arc::clone(&selection),
+        console,
+    );
+    check_imports_are_accepted(client, opening.named.keys().next()).await?;
+    importer.refresh_justified().await.context(NOTHING_SENT)?;
+    if selection.has_repairs() || history.is_some() {
+        opening.name_all().await;
+    }
+
+    let sender = Sender {
+        importer: &importer,
+        history,
+        accept: &request.accept,
+    };
+    let to_send = Vec::from_iter(opening.named.keys().copied());
+    let pausing = selection.pausing_count();
+    if pausing > 0 {
+        console.tell(Event::NewShares(pausing));
+    }
+    selection.confirm(&to_send, console)?;
+    opening.refused = ask_about_deleted_keys(&sender, &to_send, console).await?;
+    prepare_holders(&view, &selection)
+        .await
+        .context(NOTHING_SENT)?;
+
+    let abort_reason = OnceLock::new();
+    let outcomes = send(
+        &sender,
+        opening,
+        &selection,
+        &offered,
+        &abort_reason,
+        console,
+    )
+    .await?;
+    report.stopped = abort_reason.into_inner();
+    let with_shares = outcomes
+        .iter()
+        .filter(|outcome| matches!(outcome.status, "imported" | DUPLICATE));
+    let with_shares: Vec<_> = with_shares.filter_map(|outcome| outcome.pubkey).collect();
+    conclude(&mut report, outcomes, &sender, &selection, console);
+
+    if selection.is_split() && report.stopped.is_none() && !with_shares.is_empty() {
+        let finished = finish_split(client, &importer, &with_shares, console).await;
+        report.stopped = finished.err().map(|error| error.to_string());
+    }
+    Ok(report)
+}
+
+/// Also covers the keys that an earlier run has split, because that one may have died before this step.
+async fn finish_split(
+    client: &ClusterClient,
+    importer: &Importer,
+    keys: &[PublicKey],
+    console: &dyn Console,
+) -> Result<()> {
+    // A whole key has gone on signing while its shares were dealt.
+    for batch in keys.chunks(BATCH) {
+        let passed = importer.pass_history_to_holders(batch).await;
+        passed.context("the holders may lack the last records of the whole keys")?;
+    }
+
+    console.tell(Event::ErasingWholeKeys);
+    let erased = rewrap::erase_former_keys(console, client).await;
+    erased.context("the nodes' disks may still have the whole keys")
+}
+
+async fn connect(
+    request: &ImportRequest,
+    client: &ClusterClient,
+    console: &dyn Console,
+) -> JobResult<Importer> {
+    let mut importer = request.supply.importer(client).await?;
+    importer
+        .check_and_rank_nodes(console)
+        .await
+        .context(NOTHING_SENT)?;
+
+    if request.fresh_shares && !client.has_threshold_keys() {
+        return Err(usage(
+            "--fresh-shares: this certificate is not for a cluster with threshold keys",
+        ));
+    }
+    Ok(importer)
+}
+
+/// Asks with one key, to fail before minutes of decryption. Any error but 409 is left to
+/// the import itself, which retries.
+async fn check_imports_are_accepted(client: &ClusterClient, key: Option<&PublicKey>) -> Result<()> {
+    let Some(key) = key else {
+        return Ok(());
+    };
+    match keys::objections(client, &[*key], ImportTerms::default()).await {
+        Err(
+            refusal @ CallError::Status {
+                status: StatusCode::CONFLICT,
+                ..
+            },
+        ) => Err(refusal.into()),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// No history shows whether the signer to which it was given has stopped again. Returns the keys that
+/// must stay out, because a host's objection has spared them the question.
+async fn ask_about_deleted_keys(
+    sender: &Sender<'_>,
+    to_send: &[PublicKey],
+    console: &dyn Console,
+) -> JobResult<BTreeMap<PublicKey, String>> {
+    let DeletedKeys {
+        returning,
+        mut refused,
+    } = match sender.find_deleted(to_send).await {
+        Ok(deleted) => deleted,
+        Err(error) => {
+            console.confirm(Question::MayReturn(&error.to_string()))?;
+            return Ok(BTreeMap::new());
+        }
+    };
+
+    if !returning.is_empty() {
+        console.confirm(Question::Returning(&returning))?;
+    }
+    // A paused cluster objects to every whole key, and yet takes it.
+    if !sender.importer.splits_keys() {
+        refused.clear();
+    }
+    Ok(refused)
+}
+
+/// Tells the holders what they must know even if the command is interrupted.
+async fn prepare_holders(view: &View, selection: &Selection) -> Result<()> {
+    view.pass_on_deletions().await?;
+    if selection.is_repair() {
+        view.announce(&selection.unconfirmed).await?;
+    }
+    Ok(())
+}
+
+/// Sends the keys and their histories. Fails only before the first key is sent.
+async fn send(
+    sender: &Sender<'_>,
+    opening: Opening<'_>,
+    selection: &Selection,
+    offered: &[PublicKey],
+    abort_reason: &OnceLock<String>,
+    console: &dyn Console,
+) -> Result<Vec<KeyOutcome>> {
+    let Sender {
+        importer,
+        history,
+        accept,
+        ..
+    } = *sender;
+    let mut conflicting = BTreeSet::new();
+    let mut merged_keys = BTreeSet::new();
+    if let Some(history) = history {
+        // Send an import without keys first, so that a history of another chain is rejected early.
+        importer
+            .send(&[], Some(&history.interchange_for([])), &[])
+            .await?;
+        merged_keys.extend(
+            offered
+                .iter()
+                .filter(|key| selection.complete.contains(key)),
+        );
+
+        conflicting = history.conflicting_keys(accept);
+        let two_signers = history.merge_for(&merged_keys, importer).await?;
+        conflicting.extend(two_signers.into_iter().filter(|key| !accept.contains(key)));
+    }
+
+    // Decryption goes on while threshold keys wait for the end of an epoch.
+    let queued_batches = if importer.splits_keys() { 8 } else { 1 };
+    let (queue, batches) = mpsc::channel(queued_batches);
+    let transfer = futures::future::join(
+        opening.forward(&conflicting, queue, abort_reason),
+        sender.send_all(batches, abort_reason),
+    );
+    let (unsent, sent) = if importer.splits_keys() {
+        let on_signal = || {
+            abort_reason.get_or_init(|| "the command was interrupted".to_owned());
+            console.tell(Event::FinishingBatch);
+        };
+        interrupt::defer(transfer, on_signal).await?
+    } else {
+        transfer.await
+    };
+
+    let mut outcomes = Vec::from_iter(unsent.into_iter().map(|it| selection.explain(it)));
+    let unsent_keys = outcomes
+        .iter()
+        .filter(|outcome| outcome.status != SKIPPED)
+        .filter_map(|outcome| outcome.pubkey)
+        .filter(|key| !merged_keys.contains(key))
+        .collect();
+    outcomes.extend(sent);
+    if let Some(history) = history {
+        merge_unsent(importer, history, &unsent_keys, &mut outcomes).await;
+    }
+    Ok(outcomes)
+}
+
+/// Reports the outcomes, and the keys that should have been among them.
+fn conclude(
+    report: &mut ImportReport,
+    mut outcomes: Vec<KeyOutcome>,
+    sender: &Sender<'_>,
+    selection: &Selection,
+    console: &dyn Console,
+) {
+    let found = BTreeSet::from_iter(outcomes.iter().filter_map(|outcome| outcome.pubkey));
+    for key in sender.accept.iter().filter(|key| !found.contains(key)) {
+        console.tell(Event::AcceptedUnknownKey(*key));
+    }
+    if report.stopped.is_none() {
+        let (errors, warnings) = selection.describe_missing(&outcomes);
+        outcomes.extend(errors);
+        report.warnings.extend(warnings);
+    }
+
+    report.encryption = sender.importer.weakest_encryption();
+    report.may_have_delivered = sender.importer.may_have_delivered();
+    let has_failed_keys = outcomes
+        .iter()
+        .any(|it| it.status == "error" && it.pubkey.is_some());
+    for outcome in outcomes {
+        report.add(outcome, console);
+    }
+    if has_failed_keys {
+        console.tell(Event::SomeFailed {
+            is_repair: selection.is_repair(),
+        });
+    }
+}
+
+/// Describes the files that neither a source nor a history has read.
+fn describe_unread_files(request: &ImportRequest, leftovers: &[Leftover]) -> Vec<String> {
+    let histories: Vec<_> = request
+        .histories
+        .iter()
+        .flatten()
+        .flat_map(|path| path.canonicalize())
+        .collect();
+
+    let is_in_histories = |path: &Path| {
+        path.canonicalize()
+            .is_ok_and(|path| histories.iter().any(|given| path.starts_with(given)))
+    };
+
+    let mut descriptions = Vec::new();
+    for mut leftover in leftovers.iter().cloned() {
+        if leftover.kind == LeftoverKind::History {
+            leftover.paths.retain(|path| !is_in_histories(path));
+        }
+        if !leftover.paths.is_empty() {
+            descriptions.push(leftover.to_string());
+        }
+    }
+    descriptions
+}
+
+/// Merges the histories of keys that were not sent, so that a later import without the file is
+/// safe.
+async fn merge_unsent(
+    importer: &Importer,
+    history: &History,
+    unsent: &BTreeSet<PublicKey>,
+    outcomes: &mut [KeyOutcome],
+) {
+    let merged = history.merge_for(unsent, importer).await;
+    for outcome in outcomes {
+        let Some(key) = outcome
+            .pubkey
+            .filter(|key| unsent.contains(key) && history.has_records_for(key))
+        else {
+            continue;
+        };
+
+        let is_reported = outcome.had_two_signers;
+        match &merged {
+            Ok(two_signers) if two_signers.contains(&key) && !is_reported => {
+                outcome.note_two_signers()
+            }
+            Ok(_) => {}
+            Err(error) => {
+                outcome.status = "error";
+                outcome.append(&format!(
+                    "its signing history was not merged; pass the file again: {error}"
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Chooses which keys of the sources an import or a repair sends, and accounts for the others.
+
+use super::report::DUPLICATE;
+use crate::console::{Console, KeyOutcome, Question};
+use consigner_client::job::JobResult;
+use consigner_client::together::View;
+use consigner_rules::PublicKey;
+use consigner_rules::threshold::view::{Dispute, KeyView};
+use consigner_wire::holder_health::CLIENTS_STOP;
+use std::collections::{BTreeMap, BTreeSet};
+
+const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
+     repair --split`";
+
+const NOT_HERE: &str = "not a key of this cluster";
+
+/// Which keys the operator means.
+#[derive(Debug, Clone)]
+pub enum Scope {
+    /// Every key of the sources.
+    All,
+    Named(BTreeSet<PublicKey>),
+    /// Those that the cluster has.
+    Repair,
+    /// Like a repair, and the whole keys get shares too. If keys are named, only those.
+    Split(Option<BTreeSet<PublicKey>>),
+}
+
+pub(super) struct Selection {
+    scope: Scope,
+    wants_fresh_shares: bool,
+    /// The cluster has these, and they need nothing.
+    pub(super) complete: BTreeSet<PublicKey>,
+    /// The cluster's keys that need new shares, each with whether it signs now.
+    due: BTreeMap<PublicKey, bool>,
+    /// Those among them that only the log vouches for.
+    pub(super) unconfirmed: Vec<PublicKey>,
+    /// Those among them that are whole.
+    pub(super) to_split: BTreeSet<PublicKey>,
+    /// The keys that are not sent, and count as errors.
+    refused: BTreeMap<PublicKey, String>,
+    /// The other keys that a holder knows, and that the log lacks.
+    strays: BTreeMap<PublicKey, String>,
+    /// The keys that the holders confirm. An import does not add these, even if the log lacks them, or
+    /// one holder says that they were deleted.
+    with_holders: BTreeSet<PublicKey>,
+}
+
+impl Selection {
+    pub(super) fn new(view: &View, scope: Scope, wants_fresh_shares: bool) -> Self {
+        let mut selection = Self {
+            scope,
+            wants_fresh_shares,
+            complete: BTreeSet::new(),
+            due: BTreeMap::new(),
+            unconfirmed: Vec::new(),
+            to_split: BTreeSet::new(),
+            refused: BTreeMap::new(),
+            strays: BTreeMap::new(),
+            with_holders: view.select(KeyView::is_held_by_most),
+        };
+
+        let whole = view.select(KeyView::is_whole);
+        if selection.is_split() {
+            selection.to_split = view.select(KeyView::may_split);
+        } else if !view.has_holders() && !selection.is_repair() {
+            selection.complete = &whole - &view.withheld();
+        } else if !view.has_holders() || (selection.is_repair() && !wants_fresh_shares) {
+            selection.complete.extend(whole);
+        } else {
+            selection
+                .refused
+                .extend(whole.into_iter().map(|key| (key, HELD_WHOLE.to_owned())));
+        }
+        selection.add_threshold_keys(view);
+        selection.keep_to_named();
+        selection
+    }
+
+    fn keep_to_named(&mut self) {
+        let Scope::Split(Some(named)) = &self.scope else {
+            return;
+        };
+        self.complete.retain(|key| named.contains(key));
+        self.due.retain(|key, _| named.contains(key));
+        self.unconfirmed.retain(|key| named.contains(key));
+        self.to_split.retain(|key| named.contains(key));
+        self.refused.retain(|key, _| named.contains(key));
+
+        let absent: Vec<_> = named
+            .iter()
+            .copied()
+            .filter(|key| !self.is_meant(key))
+            .collect();
+        self.refused
+            .extend(absent.into_iter().map(|key| (key, NOT_HERE.to_owned())));
+    }
+
+    fn add_threshold_keys(&mut self, view: &View) {
+        let repairable = view.repairable();
+        for (key, entry) in view.keys() {
+            let dispute = entry.dispute().map(|(dispute, _)| dispute);
+            let described = || view.dispute(key).map(|reason| (*key, reason));
+            let is_unconfirmed = dispute == Some(Dispute::Unconfirmed);
+
+            if self.to_split.contains(key) {
+                self.due.insert(*key, true);
+            } else if repairable.contains(key) && entry.is_dealt() && !self.wants_fresh_shares {
+                self.complete.insert(*key);
+            } else if repairable.contains(key) {
+                self.due.insert(*key, entry.spare_holders(0).is_some());
+                self.unconfirmed.extend(is_unconfirmed.then_some(*key));
+            } else if self.is_repair() {
+                self.refused.extend(described());
+            } else if is_unconfirmed {
+                self.due.insert(*key, false);
+                self.unconfirmed.push(*key);
+            } else if matches!(dispute, Some(Dispute::Stray | Dispute::UnconfirmedDeletion)) {
+                self.strays.extend(described());
+            }
+        }
+    }
+
+    pub(super) const fn is_repair(&self) -> bool {
+        matches!(self.scope, Scope::Repair | Scope::Split(_))
+    }
+
+    pub(super) const fn is_split(&self) -> bool {
+        matches!(self.scope, Scope::Split(_))
+    }
+
+    pub(super) fn has_repairs(&self) -> bool {
+        !self.due.is_empty() || !self.with_holders.is_subset(&self.complete)
+    }
+
+    pub(super) fn sends(&self, key: &PublicKey) -> bool {
+        self.is_meant(key) && !self.complete.contains(key) && !self.refused.contains_key(key)
+    }
+
+    /// Whether the cluster has this key, but cannot sign with it.
+    pub(super) fn is_silent(&self, key: &PublicKey) -> bool {
+        self.due.get(key) == Some(&false)
+    }
+
+    fn is_meant(&self, key: &PublicKey) -> bool {
+        match &self.scope {
+            Scope::All => true,
+            Scope::Named(keys) => keys.contains(key),
+            Scope::Repair | Scope::Split(_) => {
+                self.due.contains_key(key)
+                    || self.complete.contains(key)
+                    || self.refused.contains_key(key)
+            }
+        }
+    }
+
+    /// Asks the operator, unless it is plain that no key among these has another signer.
+    pub(super) fn confirm(&self, to_send: &[PublicKey], console: &dyn Console) -> JobResult<()> {
+        if self.is_repair() {
+            if self.unconfirmed.is_empty() {
+                return Ok(());
+            }
+            return console.confirm(Question::Unconfirmed(&self.unconfirmed));
+        }
+
+        // Unless all the cluster's keys are unconfirmed, such a key may be a forged entry.
+        let is_doubtful = |key: &PublicKey| {
+            self.unconfirmed.len() < self.due.len() && self.unconfirmed.binary_search(key).is_ok()
+        };
+        let (repaired, added): (Vec<PublicKey>, Vec<PublicKey>) = to_send.iter().partition(|key| {
+            self.with_holders.contains(key) || (self.due.contains_key(key) && !is_doubtful(key))
+        });
+        if repaired.is_empty() || added.is_empty() {
+            return Ok(());
+        }
+        console.confirm(Question::AlsoAdds {
+            repaired: repaired.len(),
+            added: &added,
+        })
+    }
+
+    /// How many keys that sign now will pause for their new shares.
+    pub(super) fn pausing_count(&self) -> usize {
+        let due = self.due.iter();
+        due.filter(|(key, signs)| **signs && self.sends(key))
+            .count()
+    }
+
+    /// Gives the reason why a key of the sources was not opened, if that was this selection.
+    pub(super) fn explain(&self, outcome: KeyOutcome) -> KeyOutcome {
+        let Some(key) = outcome.pubkey else {
+            // If one of the cluster's keys was in there, it is reported as missing.
+            return if self.is_repair() {
+                outcome.skipped(None)
+            } else {
+                outcome
+            };
+        };
+
+        if !self.is_meant(&key) {
+            let reason = match self.scope {
+                Scope::Repair | Scope::Split(None) => NOT_HERE,
+                Scope::All | Scope::Named(_) | Scope::Split(Some(_)) => "not in --pubkey-file",
+            };
+            return outcome.skipped(Some(reason));
+        }
+        match self.refused.get(&key) {
+            Some(reason) => KeyOutcome::failed(outcome.origin, Some(key), reason.clone()),
+            None if self.is_repair()
+                && self.complete.contains(&key)
+                && outcome.status != DUPLICATE =>
+            {
+                outcome.skipped(None)
+            }
+            None => outcome,
+        }
+    }
+
+    /// The errors and the warnings about keys that need something which these outcomes lack.
+    pub(super) fn describe_missing(
+        &self,
+        outcomes: &[KeyOutcome],
+    ) -> (Vec<KeyOutcome>, Vec<String>) {
+        let found = &BTreeSet::from_iter(outcomes.iter().filter_map(|it| it.pubkey));
+        let mut errors = BTreeMap::new();
+        let mut warnings = Vec::new();
+        match &self.scope {
+            Scope::All => {}
+            Scope::Named(keys) => {
+                let missing = keys
+                    .difference(found)
+                    .filter(|key| !self.complete.contains(key));
+                errors.extend(
+                    missing.map(|key| (*key, format!("the keystore of {key} was not found"))),
+                );
+            }
+            Scope::Repair | Scope::Split(_) => errors.extend(
+                self.refused
+                    .clone()
+                    .into_iter()
+                    .filter(|(key, _)| !found.contains(key)),
+            ),
+        }
+
+        for (key, signs) in self.due.iter().filter(|(key, _)| !found.contains(key)) {
+            if self.to_split.contains(key) {
+                let reason = format!(
+                    "the keystore of {key} was not found, so it stays whole, and keeps signing. \
+                     Repeat the command with that keystore"
+                );
+                errors.insert(*key, reason);
+                continue;
+            }
+
+            let effect = if *signs {
+                "it keeps its old shares".to_owned()
+            } else {
+                format!("it cannot sign. {CLIENTS_STOP}")
+            };
+            let reason = format!(
+                "the keystore of {key} was not found, so {effect}. Run `consigner keys repair` with \
+                 that keystore, or `consigner keys delete` if the validator has no more duties"
+            );
+            if self.is_meant(key) && (self.is_repair() || self.wants_fresh_shares) {
+                errors.insert(*key, reason);
+            } else if !self.wants_fresh_shares {
+                warnings.push(reason);
+            }
+        }
+
+        let dealt = outcomes
+            .iter()
+            .filter(|it| matches!(it.status, "imported" | DUPLICATE));
+        let dealt = BTreeSet::from_iter(dealt.filter_map(|it| it.pubkey));
+        let strays = self.strays.iter().filter(|(key, _)| !dealt.contains(key));
+        warnings.extend(strays.map(|(key, reason)| format!("{key}: {reason}")));
+        let errors = errors
+            .into_iter()
+            .map(|(key, reason)| KeyOutcome::failed("-".to_owned(), Some(key), reason));
+        (errors.collect(), warnings)
+    }
+}

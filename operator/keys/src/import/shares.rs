@@ -1,0 +1,54 @@
+//! Checks the list of holders before an import splits keys among them.
+
+use consigner_client::ClusterClient;
+use consigner_client::together::{self, View};
+use consigner_rules::threshold::view::KeyView;
+use consigner_wire::ClusterStatus;
+use std::collections::BTreeSet;
+
+const TWO_OF_THREE: &str =
+    "with only three holders, an intruder on one host can get validators slashed";
+
+pub(super) async fn warnings(client: &ClusterClient, view: &View) -> Vec<String> {
+    let mut warnings = view.doubts();
+    if view.keys().values().any(KeyView::loses_fourth_holder) {
+        warnings.push(TWO_OF_THREE.to_owned());
+    }
+
+    let listed = view.hosts().iter().filter_map(|it| it.node).collect();
+    warnings.extend(compare_with_voters(client, listed).await);
+    warnings
+}
+
+/// The voters come from the log, so they never decide who gets a share.
+async fn voters(client: &ClusterClient) -> Option<BTreeSet<u64>> {
+    let read =
+        |status: &ClusterStatus| Some(status.reports().next()?.voters.iter().copied().collect());
+    let voters = together::fact(client, read).await.ok()?;
+    voters.despite_doubts("they can only stop an import, or warn")
+}
+
+/// Why an outdated or damaged list must not be used: it would split keys 2 of 3 in a larger cluster.
+pub(super) async fn objection_to_list(client: &ClusterClient, holders: usize) -> Option<String> {
+    if holders > 3 {
+        return None;
+    }
+
+    let voters = voters(client).await?.len();
+    (voters > 3).then(|| {
+        format!(
+            "{TWO_OF_THREE}, and the cluster has {voters} voters. Correct the list of holders, or \
+             first remove the other members with `consigner cluster remove`"
+        )
+    })
+}
+
+async fn compare_with_voters(client: &ClusterClient, listed: BTreeSet<u64>) -> Option<String> {
+    let voters = voters(client).await?;
+    (voters != listed).then(|| {
+        format!(
+            "the voters are nodes {voters:?}, but the listed holders are nodes {listed:?}; only \
+             members are asked to sign, and only listed holders get shares"
+        )
+    })
+}

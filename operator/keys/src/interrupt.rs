@@ -1,0 +1,57 @@
+//! Lets a command finish a step that must not be cut off.
+
+use futures::stream::{self, StreamExt as _};
+use signal_hook::flag::register_conditional_default;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+use tokio::signal::unix::{SignalKind, signal};
+
+const SIGNALS: [SignalKind; 3] = [
+    SignalKind::interrupt(),
+    SignalKind::terminate(),
+    SignalKind::hangup(),
+];
+
+/// A handler cannot be removed, so [`stop_deferring`] adds one that ends the process while this is set.
+static ENDS_ON_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// Runs `work` to its end, and calls `on_signal` for each SIGINT, SIGTERM or SIGHUP meanwhile. A
+/// second one does no more than the first, because `timeout` and a closing terminal send two. The
+/// process ignores these signals afterwards, so the command must end soon, or call [`stop_deferring`].
+pub async fn defer<T>(work: impl Future<Output = T>, on_signal: impl Fn()) -> std::io::Result<T> {
+    ENDS_ON_SIGNAL.store(false, Ordering::SeqCst);
+    let mut signals = stream::SelectAll::new();
+    for kind in SIGNALS {
+        if !is_ignored(kind) {
+            let mut signal = signal(kind)?;
+            signals.push(stream::poll_fn(move |context| signal.poll_recv(context)));
+        }
+    }
+
+    tokio::pin!(work);
+    loop {
+        tokio::select! {
+            biased;
+            Some(()) = signals.next() => on_signal(),
+            result = &mut work => return Ok(result),
+        }
+    }
+}
+
+/// Lets the signals end the process again, for a command that has further steps.
+pub fn stop_deferring() -> std::io::Result<()> {
+    ENDS_ON_SIGNAL.store(true, Ordering::SeqCst);
+    for kind in SIGNALS.into_iter().filter(|kind| !is_ignored(*kind)) {
+        register_conditional_default(kind.as_raw_value(), Arc::clone(&ENDS_ON_SIGNAL))?;
+    }
+    Ok(())
+}
+
+/// As SIGHUP is under `nohup`. Only Linux tells this without unsafe code.
+fn is_ignored(kind: SignalKind) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (kind.as_raw_value() - 1)) != 0)
+}
