@@ -12,7 +12,7 @@ use consigner_net::ClientTls;
 use consigner_node::config::keyholder::Measurements;
 use consigner_node::config::profile::{Profile, beacon_urls_in};
 use consigner_wire::InitMember;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Flags of every command that talks to a cluster.
 #[derive(Debug, Clone, Args)]
@@ -47,6 +47,19 @@ const NO_CLUSTER_SPECIFIED: &str = "no cluster specified: use --endpoint with --
      `consigner dev`";
 
 impl AccessArgs {
+    /// As if `--dir` were the only flag.
+    pub(crate) fn of_directory(dir: &Path) -> Self {
+        Self {
+            endpoint: Vec::new(),
+            ca: None,
+            cert: None,
+            key: None,
+            profile: None,
+            dir: Some(dir.to_owned()),
+            json: false,
+        }
+    }
+
     /// A client with the operator's certificate.
     pub fn admin_client(&self) -> CommandResult<ClusterClient> {
         if let Some(deployment) = self.dev_deployment()? {

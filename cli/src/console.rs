@@ -14,6 +14,7 @@ use consigner_operator_keys::{Console, Event, KeyOutcome, MoveOutcome, Question,
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::threshold;
 use std::cell::RefCell;
+use std::path::Path;
 
 pub(crate) const MAY_SIGN_HERE: &str = "a key that failed may sign here all the same. Run `consigner keys delete` for it \
      before it signs elsewhere";
@@ -99,11 +100,7 @@ impl Console for Terminal {
             Event::Moved(outcome) => return self.result(&describe_move(outcome)),
             Event::Warning(warning) => format!("warning: {warning}"),
             Event::Waiting(reason) => format!("waiting: {reason}"),
-            Event::SkippedDatabase(path) => format!(
-                "warning: skipping {}: it is a client's own database, not an interchange file. If the \
-                 other files lack its records, export them with that client",
-                path.display()
-            ),
+            Event::SkippedDatabase(path) => return warn_of_database(path),
             Event::Unrecorded(count) => format!(
                 "warning: the slashing protection file holds no record of {count} validators that it \
                  lists: their keys are treated as having no signing history"
@@ -176,6 +173,14 @@ Question::HandBack(keys) => require_confirmation(self.yes, &format!(
             )),
         }
     }
+}
+
+pub(crate) fn warn_of_database(path: &Path) {
+    output::stderr_line(&format!(
+        "warning: skipping {}: it is a client's own database, not an interchange file. If the \
+                 other files lack its records, export them with that client",
+        path.display()
+    ));
 }
 
 /// Sending adds little time to the decryption, so this is the progress of the whole job.

@@ -18,12 +18,16 @@ pub fn json(value: &impl serde::Serialize) {
     }
 }
 
-/// Prints a table, whose cells may hold text from a node or a file.
 pub fn print_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
+    line(&escaped_table(head, rows));
+}
+
+/// A table whose cells may hold text from a node or a file.
+pub fn escaped_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let rows = rows
         .into_iter()
-        .map(|row| row.iter().map(|it| escaped(it)).collect());
-    line(&table(head, &Vec::from_iter(rows)));
+        .map(|row| row.iter().map(|text| escaped(text)).collect());
+    table(head, &rows.collect::<Vec<_>>())
 }
 
 /// Escapes the characters that could control a terminal or mislead a reader.

@@ -114,14 +114,9 @@ For any other node, Web3Signer's command line is accepted too, with or without t
 With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration does not set. Options that are
 not listed here are accepted with a note or refused with the reason (docs/reference/web3signer.md):";
 
-/// Loads a configuration, overridden by the environment, for commands that start no node. Its
-/// problems are usage errors.
+/// For commands that start no node. The problems of a configuration are usage errors.
 pub fn load_config(file: &Path) -> CommandResult<Loaded> {
-    let mut loaded = config::load(file, config::environment(), &[]).map_err(usage)?;
-    loaded
-        .remarks
-        .extend(loaded.config.check_files(file).map_err(usage)?);
-    Ok(loaded)
+    config::load_and_check(file).map_err(usage)
 }
 
 /// Logs why the node does not start, in its log format. Supervisors give up on exit code 2, so that

@@ -1,12 +1,14 @@
 //! The flags and the exit code of `consigner apply`. The work is in [`consigner_hosts`].
 
+mod login;
 mod repair_flags;
 mod report;
-mod tools;
+mod step_console;
 
+pub(crate) use login::LoginArgs;
 pub(crate) use repair_flags::RepairFlags;
 pub(crate) use report::section;
-pub(crate) use tools::LoginArgs;
+pub(crate) use step_console::StepTerminal;
 
 use crate::exit::{CommandResult, Exit};
 use crate::overview::join_escaped;
@@ -14,10 +16,10 @@ use crate::{durations, output};
 use clap::{Args, ValueEnum};
 use consigner_client::job::{JobError, failed, usage};
 use consigner_directory::goal::{Goal, LOCALHOST, Service};
-use consigner_directory::{Directory, pending};
+use consigner_directory::{Directory, admin_client, pending};
 use consigner_hosts::options::{Orders, Repair, Scope};
 use consigner_hosts::package::{Build, Package};
-use consigner_hosts::{Outcome, Stop};
+use consigner_hosts::{Outcome, Stop, Tools};
 use report::Terminal;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -101,6 +103,9 @@ Change the directory with `consigner init`, then run this. It reaches the machin
 restarts one node at a time, and only while the others can sign. It may be killed and repeated.
 Exit codes: 0 done, 1 refused or failed, 2 usage, 3 done in part, or a node is not ready (the rest is listed).";
 
+const UNCHANGED: &str = "Nothing was changed";
+const GOES_ON: &str = "You can repeat the command; it goes on from there";
+
 /// Runs the command.
 pub async fn main(args: ApplyArgs) -> CommandResult {
     crate::keys::harden_or_warn();
@@ -134,12 +139,19 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
     }
     skip_machines(&mut goal, &args.skip, directory.has_daily_backups())?;
     let orders = args.orders(&goal, directory.has_threshold_keys())?;
+    let repair = (orders.repair != Repair::NoKeystores)
+        .then(|| args.repair.job(&args.dir))
+        .transpose()?;
     if orders.scope == Scope::All {
         directory.check_is_updated()?;
     }
-    let mut repair_flags = args.repair.words.clone();
-    repair_flags.extend(args.yes.then(|| "--yes".into()));
-    let tools = args.login.tools(&directory, repair_flags, args.wait)?;
+    let tools = Tools {
+        login: args.login.login()?,
+        client: admin_client(&args.dir)?,
+        console: Box::new(StepTerminal::new(args.yes, &args.repair)),
+        repair,
+        wait: args.wait,
+    };
 
     output::stderr_line("looking at the machines");
     let mut terminal = Terminal {
@@ -173,18 +185,21 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
     })
 }
 
-pub(crate) fn explain_stop(stop: &Stop, has_acted: bool) -> JobError {
-    const UNCHANGED: &str = "Nothing was changed";
-    const GOES_ON: &str = "You can repeat the command; it goes on from there";
-    // A machine's words are among the reasons.
-    let with = |reason: &str, end| join_escaped(&Vec::from_iter(reason.lines().chain([end])));
-
+fn explain_stop(stop: &Stop, has_acted: bool) -> JobError {
     match stop {
         Stop::NotApproved => failed(UNCHANGED),
         Stop::Usage(reason) => usage(reason),
-        Stop::Refused(reason) if !has_acted => failed(with(reason, UNCHANGED)),
-        Stop::Refused(reason) | Stop::Failed(reason) => failed(with(reason, GOES_ON)),
+        Stop::Refused(reason) => stopped(reason, has_acted),
+        Stop::Failed(reason) => stopped(reason, true),
     }
+}
+
+/// The reason, which may hold a machine's words, and what the run has left behind.
+pub(crate) fn stopped(reason: &str, may_have_acted: bool) -> JobError {
+    let end = if may_have_acted { GOES_ON } else { UNCHANGED };
+    failed(join_escaped(
+        &reason.lines().chain([end]).collect::<Vec<_>>(),
+    ))
 }
 
 fn reminders(args: &ApplyArgs, directory: &Directory<'_>) -> Vec<String> {
@@ -269,8 +284,8 @@ impl ApplyArgs {
     fn repair(&self, scope: Scope, has_threshold_keys: bool) -> CommandResult<Repair> {
         // The `join.sh` in directories of 0.5.0 relies on a repair after `--only joins`.
         let is_ordered =
-            self.repair.wants_fresh_shares || (has_threshold_keys && scope == Scope::Joins);
-        if self.repair.words.is_empty() && !is_ordered {
+            self.repair.supply.fresh_shares || (has_threshold_keys && scope == Scope::Joins);
+        if self.repair.given.is_empty() && !is_ordered {
             return Ok(Repair::NoKeystores);
         }
         if !has_threshold_keys || !scope.has_joins() {
@@ -278,7 +293,6 @@ impl ApplyArgs {
                 "leave out the flags of `keys repair`: they are only for a change of hosts with threshold keys",
             ));
         }
-        self.repair.check()?;
         Ok(if is_ordered {
             Repair::Always
         } else {

@@ -1,56 +1,45 @@
-//! The flags that `consigner apply` and `restore` pass on to `consigner keys repair`.
+//! The flags of `consigner keys repair` that `consigner apply` and `restore` take too.
 
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
-use crate::keys::RepairArgs;
+use crate::keys::SupplyArgs;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use consigner_client::job::usage;
-use std::ffi::OsString;
-use std::path::PathBuf;
+use consigner_hosts::RepairJob;
+use consigner_operator_keys::import::Scope;
+use std::path::{Path, PathBuf};
 
 /// The flags that name the keystores. `--help` leaves the others to that of the repair.
 const PATHS: [&str; 3] = ["from", "password_file", "passwords"];
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RepairFlags {
-    pub words: Vec<OsString>,
-    pub wants_fresh_shares: bool,
+    pub supply: SupplyArgs,
+    /// The long names of those that are on the command line.
+    pub given: Vec<String>,
     paths: Vec<PathBuf>,
 }
 
 impl RepairFlags {
-    /// A mistake must show before the members change.
-    pub fn check(&self) -> CommandResult<()> {
+    /// Checks what it can, because a mistake must show before the members change.
+    pub fn job(&self, dir: &Path) -> CommandResult<RepairJob> {
         for path in &self.paths {
             std::fs::File::open(path)
                 .map_err(|error| usage(format!("{} cannot be read: {error}", path.display())))?;
         }
-        let command = repair_command().no_binary_name(true);
-        let matches = command.try_get_matches_from(&self.words).map_err(usage)?;
-        RepairArgs::from_arg_matches(&matches)
-            .map_err(usage)?
-            .request()
-            .map(drop)
+        Ok(RepairJob {
+            request: self
+                .supply
+                .request(Scope::Repair, &AccessArgs::of_directory(dir))?,
+            are_old_holders_stopped: self.supply.are_old_holders_stopped(),
+        })
     }
 }
 
-fn repair_command() -> Command {
-    RepairArgs::augment_args(Command::new("consigner keys repair"))
-}
-
-/// All flags of the repair, but for those of a split, and those that `apply` gives it itself.
 fn flags() -> Vec<Arg> {
-    let access = AccessArgs::augment_args(Command::new(""));
-    let is_own = |flag: &Arg| {
-        ["yes", "split", "pubkey_file"].contains(&flag.get_id().as_str())
-            || access
-                .get_arguments()
-                .any(|it| it.get_id() == flag.get_id())
-    };
-    repair_command()
+    SupplyArgs::augment_args(Command::new(""))
         .get_arguments()
-        .filter(|it| !is_own(it))
         .cloned()
         .collect()
 }
@@ -72,28 +61,22 @@ impl Args for RepairFlags {
 
 impl FromArgMatches for RepairFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut given = Self {
-            wants_fresh_shares: matches.get_flag("fresh_shares"),
+        let is_given = |flag: &&Arg| {
+            matches.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine)
+        };
+        Ok(Self {
+            supply: SupplyArgs::from_arg_matches(matches)?,
+            given: flags()
+                .iter()
+                .filter(is_given)
+                .filter_map(Arg::get_long)
+                .map(str::to_owned)
+                .collect(),
             paths: PATHS
                 .iter()
                 .filter_map(|id| matches.get_one(id).cloned())
                 .collect(),
-            words: Vec::new(),
-        };
-        for flag in flags() {
-            let id = flag.get_id().as_str();
-            if matches.value_source(id) != Some(ValueSource::CommandLine) {
-                continue;
-            }
-            for value in matches.get_raw(id).into_iter().flatten() {
-                let mut word = OsString::from(format!("--{}", flag.get_long().unwrap_or(id)));
-                if flag.get_action().takes_values() {
-                    word.extend(["=".as_ref(), value]);
-                }
-                given.words.push(word);
-            }
-        }
-        Ok(given)
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -8,6 +8,7 @@ use super::backup_dir;
 use super::backup_keys::{MasterKeyArgs, NeededKey, needed_keys};
 use super::backup_newer::NewerBackup;
 use crate::access::AccessArgs;
+use crate::cluster::notices::notify_of_restore;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use bytes::Bytes;
@@ -18,16 +19,14 @@ use consigner_base::{bail, durable};
 use consigner_client::LONG_TIMEOUT;
 use consigner_client::job::{failed, usage};
 use consigner_keys::backup::{BackupPassphrase, decrypt, encrypt};
-use consigner_keys::secret_file::{SecretFile, SecretVariant};
-use consigner_node::files;
 use consigner_raft::{BackupSummary, Maxima, read_backup};
+use consigner_restore::backup::{read_and_decrypt, read_passphrase};
 use consigner_rules::State;
 use consigner_wire::path;
 use http::Method;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use zeroize::Zeroizing;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, after_help = EXAMPLES)]
@@ -82,9 +81,6 @@ those apart from the backup. The cluster keeps signing during a backup.
 The backup of a newer cluster is saved with a warning that says what could not be checked, and
 --keep then deletes nothing. Only a newer program can verify it.
 Exit codes: 0 the backup is good, or saved with that warning, 1 it is not, 2 usage.";
-
-/// Large enough for the longest passphrase, even when it is encoded as UTF-16.
-const PASSPHRASE_FILE_BYTES_MAX: u64 = 4096;
 
 pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     if let Some(BackupCommand::Verify(args)) = &args.command {
@@ -186,7 +182,11 @@ async fn write_backup(
 }
 
 async fn verify(args: &VerifyArgs) -> CommandResult {
-    let content = read_and_decrypt(&args.file, &read_passphrase(&args.passphrase_file)?)?;
+    let content = read_and_decrypt(
+        &args.file,
+        &read_passphrase(&args.passphrase_file)?,
+        &notify_of_restore,
+    )?;
     let (summary, state) =
         read_backup(&content).with_context(|| args.file.display().to_string())?;
     let keys_opened = args
@@ -198,32 +198,8 @@ async fn verify(args: &VerifyArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Reads and decrypts a backup file.
-pub(crate) fn read_and_decrypt(
-    file: &Path,
-    passphrase: &BackupPassphrase,
-) -> Result<Zeroizing<Vec<u8>>> {
-    let (content, variant) =
-        decrypt(passphrase, &read_file(file)?).with_context(|| file.display().to_string())?;
-    if variant != SecretVariant::Plain {
-        output::stderr_line(&format!(
-            "warning: {} could be decrypted only by using {variant}",
-            file.display()
-        ));
-    }
-    Ok(content)
-}
-
 fn read_file(path: &Path) -> Result<Vec<u8>> {
     std::fs::read(path).with_context(|| format!("{} cannot be read", path.display()))
-}
-
-/// Reads a passphrase file that no other user can access.
-pub(crate) fn read_passphrase(path: &Path) -> Result<BackupPassphrase> {
-    let file = files::open_private(path)?;
-    let content = consigner_base::file::read_open(&file, PASSPHRASE_FILE_BYTES_MAX);
-    let content = content.with_context(|| format!("{} cannot be read", path.display()))?;
-    BackupPassphrase::new(&SecretFile::new(content)).with_context(|| path.display().to_string())
 }
 
 fn print_summary(

@@ -11,10 +11,9 @@ pub(crate) mod join_token;
 pub(crate) mod members;
 pub(crate) mod notices;
 mod restore;
+pub(crate) mod restore_report;
 pub(crate) mod resume;
 pub(crate) mod status;
-
-pub(crate) use restore::{describe_blocks, describe_doubts};
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};

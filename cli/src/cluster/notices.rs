@@ -1,7 +1,9 @@
 //! Words the notices of the jobs on a cluster.
 
+use crate::console::warn_of_database;
 use crate::output;
 use consigner_cluster::Notice;
+use consigner_restore::Notice as RestoreNotice;
 
 pub(crate) fn notify(notice: Notice) {
     output::stderr_line(&match notice {
@@ -25,5 +27,19 @@ pub(crate) fn notify(notice: Notice) {
             "a holder without shares signs only after `consigner keys repair`".to_owned()
         }
         Notice::HoldersCorrected => "all holders have corrected their floors".to_owned(),
+    });
+}
+
+pub(crate) fn notify_of_restore(notice: RestoreNotice) {
+    output::stderr_line(&match notice {
+        RestoreNotice::PassphraseVariant { file, variant } => format!(
+            "warning: {} could be decrypted only by using {variant}",
+            file.display()
+        ),
+        RestoreNotice::UnknownDeletedKey(key) => {
+            format!("--deleted {key}: no source holds this key, so it will not be restored")
+        }
+        RestoreNotice::SkippedDatabase(path) => return warn_of_database(&path),
+        RestoreNotice::Policy(notice) => return notify(notice),
     });
 }

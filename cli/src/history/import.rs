@@ -4,7 +4,7 @@ use super::import_report::{count_without_records, exit_code, print_import_report
 #[cfg(feature = "postgres")]
 use super::web3signer;
 use crate::access::AccessArgs;
-use crate::console::Terminal;
+use crate::console::warn_of_database;
 use crate::exit::CommandResult;
 use crate::{doubts, output};
 use clap::Args;
@@ -69,7 +69,7 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
         return web3signer::main(&args.access, &args.db, args.high_watermark, &client).await;
     }
 
-    let file = read_histories(&args.from, &Terminal::default())?;
+    let file = read_histories(&args.from, &warn_of_database)?;
     let mut doubts = Vec::new();
     let mut report = upload(&client, &file, args.allow_future)
         .await?

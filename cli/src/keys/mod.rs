@@ -12,7 +12,7 @@ mod named;
 mod old_holders;
 mod rewrap;
 
-pub(crate) use import::RepairArgs;
+pub(crate) use import::{SupplyArgs, print_report as print_import_report};
 
 use crate::exit::CommandResult;
 use crate::output;

@@ -1,32 +1,44 @@
-//! The flags and the exit code of `consigner restore`. The work is in [`consigner_hosts::restore`].
+//! The flags and the exit code of `consigner restore`. The work is in [`consigner_restore`].
 
 mod report;
+mod words;
 
-use crate::apply::{LoginArgs, RepairFlags};
-use crate::cluster::backup;
+use crate::apply::{LoginArgs, RepairFlags, StepTerminal};
+use crate::cluster::notices::notify_of_restore;
+use crate::console::warn_of_database;
 use crate::exit::CommandResult;
 use crate::{durations, output};
 use clap::{Args, ValueEnum};
 use consigner_base::bail;
-use consigner_base::error::{Context as _, Result};
+use consigner_base::error::Result;
 use consigner_client::job::{failed, usage};
 use consigner_cluster::policy;
-use consigner_directory::Directory;
+use consigner_cluster::resume::ResumeRequest;
+use consigner_directory::goal::Goal;
 use consigner_directory::restore_record::{Record, Told};
+use consigner_directory::{Directory, admin_client};
 use consigner_hosts::options::{Orders, Scope};
 use consigner_hosts::package::Package;
-use consigner_hosts::restore::{self, Backup, Job};
-use consigner_raft::restore::Source;
+use consigner_hosts::{RepairJob, Tools};
+use consigner_operator_keys::history::read_histories;
+use consigner_restore::Job;
+use consigner_restore::backup::Backup;
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::ClusterId;
+use consigner_status::ResumeAt;
 use report::Terminal;
-use std::ffi::OsString;
 use std::path::{PathBuf, absolute};
 use std::time::Duration;
 
-/// The flags of the repair that `cluster resume` takes too.
-const RESUME_FLAGS: [&str; 3] = ["--justified-epoch", "--allow-lower-source", "--beacon-url"];
+/// The flags of the repair that mean something with whole keys too: those of `cluster resume`, and one
+/// that every restore implies.
+const FOR_ALL_KEYS: [&str; 4] = [
+    "justified-epoch",
+    "allow-lower-source",
+    "beacon-url",
+    "old-holders-stopped",
+];
 
 /// `consigner restore`.
 #[derive(Debug, Args)]
@@ -130,10 +142,22 @@ Exit codes: 0 done, 1 refused or failed, 2 usage, 3 done in part (the rest is li
 pub async fn main(args: RestoreArgs) -> CommandResult {
     crate::keys::harden_or_warn();
     let directory = Directory::open(&args.dir)?;
-    let job = args.job(&directory)?;
-    let tools = args
-        .login
-        .tools(&directory, args.passed_on(|_| true), args.wait)?;
+    let goal = directory.goal_of_restore()?;
+    if !args.dry_run {
+        // Before anything can fail, because the next run may not be told again.
+        Record::add_deleted(&args.dir, &args.lasting.deleted)?;
+    }
+    // A mistake must show before the old nodes stop.
+    args.check_files()?;
+    let repair = args.repair_job(directory.has_threshold_keys())?;
+    let job = args.job(&directory, goal)?;
+    let tools = Tools {
+        login: args.login.login()?,
+        client: admin_client(&args.dir)?,
+        console: Box::new(StepTerminal::new(args.yes, &args.repair)),
+        repair,
+        wait: args.wait,
+    };
 
     output::stderr_line("looking at the machines");
     let mut terminal = Terminal {
@@ -143,19 +167,12 @@ pub async fn main(args: RestoreArgs) -> CommandResult {
         is_dry: args.dry_run,
         answer: Ok(()),
     };
-    let end = restore::run(&tools, &job, args.dry_run, &mut terminal).await;
+    let end = consigner_restore::run(&tools, &job, args.dry_run, &mut terminal).await;
     terminal.conclude(end, &directory)
 }
 
 impl RestoreArgs {
-    fn job(&self, directory: &Directory<'_>) -> CommandResult<Job> {
-        let goal = directory.goal_of_restore()?;
-        if !self.dry_run {
-            // Before anything can fail, because the next run may not be told again.
-            Record::add_deleted(&self.dir, &self.lasting.deleted)?;
-        }
-        self.check_flags(directory.has_threshold_keys())?;
-
+    fn job(&self, directory: &Directory<'_>, goal: Goal) -> CommandResult<Job> {
         let mut record = Record::read(&self.dir)?;
         let told_before = record.told.clone();
         self.lasting.tell(&mut record.told)?;
@@ -167,8 +184,13 @@ impl RestoreArgs {
             (None, Vec::new())
         };
 
-        let mut resume_flags = self.passed_on(|flag| RESUME_FLAGS.contains(&flag));
-        resume_flags.extend(self.allow_future.then(|| "--allow-future".into()));
+        let resume = ResumeRequest {
+            at: Some(ResumeAt::Now),
+            beacon_urls: self.repair.supply.beacon.beacon_url.clone(),
+            justification: self.repair.supply.justified.justification(),
+            allow_future: self.allow_future,
+            no_other_signer: false,
+        };
         Ok(Job {
             orders: Orders {
                 scope: Scope::Joins,
@@ -192,13 +214,12 @@ impl RestoreArgs {
             switched_off: self.switched_off.iter().cloned().collect(),
             replaces_running: self.replace_running_cluster,
             allow_future: self.allow_future,
-            resume_flags,
+            resume,
             goes_back: self.go_back,
         })
     }
 
-    /// A mistake must show before the old nodes stop.
-    fn check_flags(&self, has_shares: bool) -> CommandResult<()> {
+    fn check_files(&self) -> CommandResult<()> {
         let files = [
             &self.backup,
             &self.passphrase_file,
@@ -209,32 +230,30 @@ impl RestoreArgs {
             std::fs::File::open(file)
                 .map_err(|error| usage(format!("{} cannot be read: {error}", file.display())))?;
         }
+        Ok(())
+    }
 
-        let for_repair = self.passed_on(|flag| !RESUME_FLAGS.contains(&flag));
-        match for_repair.iter().find(|it| *it != "--yes") {
-            _ if self.go_back => Ok(()),
-            Some(_) if has_shares => self.repair.check(),
+    fn repair_job(&self, has_shares: bool) -> CommandResult<Option<RepairJob>> {
+        match self
+            .repair
+            .given
+            .iter()
+            .find(|flag| !FOR_ALL_KEYS.contains(&flag.as_str()))
+        {
+            _ if self.go_back => Ok(None),
+            // The restore has stopped the old holders before it repairs.
+            Some(_) if has_shares => Ok(Some(RepairJob {
+                are_old_holders_stopped: true,
+                ..self.repair.job(&self.dir)?
+            })),
             Some(flag) => Err(usage(format!(
-                "not an option for a cluster with whole keys: {}",
-                flag.display()
+                "not an option for a cluster with whole keys: --{flag}"
             ))),
             None if has_shares => Err(usage(
                 "new holders get their shares from your keystores: add --from DIR --password-file FILE",
             )),
-            None => Ok(()),
+            None => Ok(None),
         }
-    }
-
-    /// These of the repair's flags, and `--yes`. The restore itself vouches for the old holders.
-    fn passed_on(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<OsString> {
-        let mut words = self.repair.words.clone();
-        words.retain(|word| {
-            let word = word.to_string_lossy();
-            let flag = word.split('=').next().unwrap_or_default();
-            flag != "--old-holders-stopped" && is_wanted(flag)
-        });
-        words.extend(self.yes.then(|| "--yes".into()));
-        words
     }
 
     fn read_sources(&self, told: &Told) -> Result<(Option<Backup>, Vec<Interchange>)> {
@@ -245,10 +264,7 @@ impl RestoreArgs {
         }
         let mut histories = Vec::new();
         for path in &told.interchanges {
-            match consigner_operator_keys::history::read_histories(
-                std::slice::from_ref(path),
-                &crate::console::Terminal::default(),
-            ) {
+            match read_histories(std::slice::from_ref(path), &warn_of_database) {
                 Ok(file) => histories.push(Interchange::minimal(
                     *file.genesis_validators_root(),
                     file.reduce(),
@@ -256,23 +272,10 @@ impl RestoreArgs {
                 Err(error) => bail!("{error}. {IF_REMEMBERED} --forget interchange"),
             }
         }
-        Ok((self.read_backup()?, histories))
-    }
-
-    fn read_backup(&self) -> Result<Option<Backup>> {
-        let Some((file, passphrase_file)) = self.backup.clone().zip(self.passphrase_file.clone())
-        else {
-            return Ok(None);
-        };
-        let content = backup::read_and_decrypt(&file, &backup::read_passphrase(&passphrase_file)?)?;
-        let name = file.display().to_string();
-        let (source, _summary) = Source::from_backup(&name, &content).context(&name)?;
-        Ok(Some(Backup {
-            checksum: consigner_directory::checksum(&content),
-            file,
-            passphrase_file,
-            source,
-        }))
+        let files = self.backup.as_deref().zip(self.passphrase_file.as_deref());
+        let backup = files
+            .map(|(file, passphrase_file)| Backup::read(file, passphrase_file, &notify_of_restore));
+        Ok((backup.transpose()?, histories))
     }
 }
 

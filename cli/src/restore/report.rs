@@ -1,16 +1,16 @@
 //! Shows the plan, the progress and the result of `consigner restore`.
 
-use crate::apply::{explain_stop, section};
-use crate::cluster::{describe_blocks, describe_doubts};
+use super::words::{describe_problem, describe_warning, how_to_start_again};
+use crate::apply::{section, stopped};
+use crate::cluster::restore_report::{describe, describe_blocks, describe_doubts};
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{self, shell_path};
 use crate::overview::join_escaped;
 use consigner_base::time::now_ms;
-use consigner_client::job::failed;
+use consigner_client::job::{failed, usage};
 use consigner_directory::Directory;
-use consigner_hosts::Stop;
-use consigner_hosts::restore::{End, Job, Operator, Plan, Step};
+use consigner_restore::{End, FirstNodeReport, Job, Operator, Plan, Problem, Step, Stop};
 
 pub(super) struct Terminal<'a> {
     pub job: &'a Job,
@@ -48,23 +48,26 @@ impl Operator for Terminal<'_> {
             },
             &Vec::from_iter(plan.deleted.iter().map(ToString::to_string)),
         ));
-        let mut warnings = [plan.left.as_slice(), &plan.warnings].concat();
-        warnings.extend(plan.reason_to_wait.clone());
+        let mut warnings = self.describe(&plan.left);
+        warnings.extend(plan.warnings.iter().map(describe_warning));
+        warnings.extend(self.describe(plan.reason_to_wait.as_slice()));
         warnings.extend(
             plan.content
                 .as_ref()
                 .and_then(|it| describe_doubts(it, now_ms())),
         );
         warnings.extend(plan.content.as_ref().and_then(describe_blocks));
-        warnings.extend(plan.missing_order.clone().filter(|_| self.is_dry));
+        if self.is_dry {
+            warnings.extend(self.describe(plan.missing_permission.as_slice()));
+        }
         lines.extend(section("Before you go on:", &warnings));
         output::line(&format!("{}\n", join_escaped(&lines)));
         self.answer = self.check_way_back(plan);
         if self.is_dry || self.answer.is_err() {
             return false;
         }
-        if let Some(reason) = &plan.missing_order {
-            self.answer = Err(failed(reason));
+        if let Some(problem) = &plan.missing_permission {
+            self.answer = Err(failed(describe_problem(problem, self.job)));
             return false;
         }
 
@@ -79,23 +82,47 @@ impl Operator for Terminal<'_> {
         output::stderr_line(&format!("[{number}/{total}] {step}"));
     }
 
-    fn reads(&mut self, report: &str) {
+    fn has_restored(&mut self, report: &FirstNodeReport) {
+        let text = match report {
+            FirstNodeReport::Local(report) => &describe(report),
+            FirstNodeReport::Printed(text) => text,
+        };
         // The numbered steps at its end are this command's job.
-        let lines = report.lines().take_while(|line| !line.starts_with("1. "));
-        output::line(&join_escaped(&Vec::from_iter(lines)));
+        let lines = text.lines().take_while(|line| !line.starts_with("1. "));
+        output::line(&join_escaped(&lines.collect::<Vec<_>>()));
     }
 }
 
 impl Terminal<'_> {
     pub fn conclude(self, end: Result<End, Stop>, directory: &Directory<'_>) -> CommandResult {
-        self.answer?;
+        self.answer.clone()?;
         let end = match end {
             Ok(end) => end,
             Err(Stop::NotApproved) => {
                 output::line("Nothing was changed, because of --dry-run.");
                 return Ok(Exit::Done);
             }
-            Err(stop) => return Err(explain_stop(&stop, false)),
+            Err(Stop::Usage(problem)) => return Err(usage(describe_problem(&problem, self.job))),
+            Err(Stop::Refused(problems)) => {
+                return Err(stopped(&self.describe(&problems).join("\n"), false));
+            }
+            Err(Stop::Interrupted(problems)) => {
+                return Err(stopped(&self.describe(&problems).join("\n"), true));
+            }
+            Err(Stop::StepFailed {
+                step,
+                problem,
+                may_go_back,
+            }) => {
+                let mut lines = vec![
+                    format!("stopped at this step for {step}"),
+                    describe_problem(&problem, self.job),
+                ];
+                lines.extend(may_go_back.then(|| {
+                    "Until the floor is set, --go-back brings the old nodes back".to_owned()
+                }));
+                return Err(stopped(&lines.join("\n"), true));
+            }
         };
 
         let with_commands = |text: &str, commands: &[String]| {
@@ -110,13 +137,18 @@ impl Terminal<'_> {
             End::FinishedBefore(warnings) => {
                 let verdict = format!(
                     "This restore has finished before, so nothing is changed. {}.",
-                    self.job.how_to_start_again()
+                    how_to_start_again(self.job)
                 );
-                [vec![verdict], section("For you to do:", warnings)].concat()
+                let warnings: Vec<_> = warnings.iter().map(describe_warning).collect();
+                [vec![verdict], section("For you to do:", &warnings)].concat()
             }
-            End::Reopened(left) => section(
+            End::Reopened(left, warnings) => section(
                 "This restore has finished before. Deal with the following now, and repeat this command:",
-                left,
+                &[
+                    self.describe(left),
+                    warnings.iter().map(describe_warning).collect(),
+                ]
+                .concat(),
             ),
             End::WentBack(commands) => with_commands(
                 "The hosts that answer have nothing of this restore in place. Go on with the old directory, and see its `consigner cluster status`.",
@@ -128,14 +160,21 @@ impl Terminal<'_> {
             End::InPart(left) => section(
                 "The cluster is ready. Repeat this command once you have dealt with the rest; for a client's \
                  machine that is gone, run `consigner init update --client NAME=`:",
-                left,
+                &self.describe(left),
             ),
         };
         output::line(&join_escaped(&lines));
         Ok(match end {
             End::Restored | End::FinishedBefore(_) | End::WentBack(_) => Exit::Done,
-            End::Reopened(_) | End::ByHand(_) | End::InPart(_) => Exit::Partly,
+            End::Reopened(..) | End::ByHand(_) | End::InPart(_) => Exit::Partly,
         })
+    }
+
+    fn describe(&self, problems: &[Problem]) -> Vec<String> {
+        problems
+            .iter()
+            .map(|problem| describe_problem(problem, self.job))
+            .collect()
     }
 
     fn sources(&self, plan: &Plan<'_>) -> Vec<String> {

@@ -9,6 +9,7 @@
 mod certificates;
 mod genesis;
 mod health;
+mod migrate;
 pub(crate) mod mode;
 mod old_keys;
 mod options;
@@ -78,11 +79,11 @@ fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
 async fn prepare(mode: &Mode, options: &Options, volume: &Volume) -> CommandResult<String> {
     if !volume.cluster().exists() {
         let port = options.listen.port();
-        volume.fill(&options.network, port).await?;
+        volume.fill(&options.network, port)?;
     }
 
     // The stand-in's own node does not depend on this.
-    if let Err(error) = volume.restore_pause().await {
+    if let Err(error) = migrate::restore_pause(&volume.cluster()).await {
         output::stderr_line(&format!(
             "warning: added nodes may not pause after an outage, because {error}"
         ));

@@ -7,21 +7,27 @@
 use super::mode::{CLUSTER, DIR, HEALTH_FILE, Mode, SWITCH};
 use crate::cluster::notices::notify;
 use crate::exit::CommandResult;
+use crate::init::warn;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::Context as _;
 use consigner_client::job::{failed, usage};
-use consigner_cluster::policy;
-use consigner_directory::batch;
+use consigner_cluster::form::{FormRequest, form};
+use consigner_cluster::policy::{self, FirstPolicy};
+use consigner_directory::create::{NewCluster, SealerChoice, create};
+use consigner_directory::extend::add_admin;
+use consigner_directory::fee_recipients::FeeRecipient;
+use consigner_directory::host::Host;
+use consigner_directory::protection::ProtectionChoice;
+use consigner_directory::renew::{Placed, Renewal, renew};
+use consigner_directory::sidecar::Client;
+use consigner_directory::{admin_client, admin_profile, batch, note_formed, read_profile};
 use consigner_node::config::NetworkConfig;
-use consigner_node::config::profile::Profile;
 use consigner_storage::identity::INITIALIZED;
 use std::fs::{DirBuilder, File};
 use std::num::NonZeroU32;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
-use tokio::process::Command;
 
 const UNFINISHED: &str = "cluster.unfinished";
 const DATA: &str = "cluster/node1/data";
@@ -40,20 +46,18 @@ const SHARED_SETTINGS: &str = "
 keymanager: {enabled: true}
 ";
 
-/// What 0.4.0 also wrote there. It turned the pause off for good, and for every node.
-const RELEASED_SETTING: &str = "cluster: {pause-after-outage: false}";
-const RELEASED_COMMENT: &str = ", and signing resumes by itself after any outage";
+/// How long the first start waits for its node.
+const FORMING_TIME_MAX: Duration = Duration::from_mins(2);
+
+const CERTIFICATE_DAYS: u16 = 365;
 
 /// How far the node's own ports lie above Web3Signer's.
 const PORT_DISTANCE: u16 = 10;
 
-/// Longer than the commands wait by themselves.
-const COMMAND_TIME_MAX: Duration = Duration::from_secs(300);
-
 /// A volume that no other stand-in uses.
 pub(super) struct Volume {
     dir: PathBuf,
-    lock: File,
+    _lock: File,
 }
 
 /// Refuses a volume that is neither empty nor whole.
@@ -111,7 +115,7 @@ impl Volume {
         }
         Ok(Self {
             dir: dir.clone(),
-            lock,
+            _lock: lock,
         })
     }
 
@@ -127,37 +131,15 @@ impl Volume {
     /// The URLs of the directory's nodes.
     pub(super) fn endpoints(&self) -> CommandResult<Vec<String>> {
         let file = self.cluster().join(KEY_MANAGER).join("profile.yaml");
-        let profile = Profile::default().complete(Some(&file), false, &|_| None);
-        Ok(profile.map_err(usage)?.endpoints)
+        Ok(read_profile(&file)?.endpoints)
     }
 
     pub(super) fn has_grown(&self) -> CommandResult<bool> {
         Ok(self.endpoints()?.len() > 1)
     }
 
-    /// Takes [`RELEASED_SETTING`] out of the shared settings and the nodes' folders.
-    pub(super) async fn restore_pause(&self) -> CommandResult<()> {
-        let file = self.cluster().join("shared.yaml");
-        let shared = batch::read(&file)?;
-        let kept = shared
-            .split_inclusive('\n')
-            .filter(|line| line.trim_end() != RELEASED_SETTING);
-        let kept = String::from_iter(kept).replace(RELEASED_COMMENT, "");
-        if kept != *shared {
-            durable::replace(&file, kept.as_bytes(), PUBLIC)
-                .with_context(|| batch::write_error_context(&file))?;
-        }
-
-        // The plan has a copy of the settings, and is written last.
-        let plan = batch::read(&self.cluster().join("plan.json"))?;
-        if plan.contains(RELEASED_SETTING) && !kept.contains(RELEASED_SETTING) {
-            self.run(["init", "update", "--dir", CLUSTER]).await?;
-        }
-        Ok(())
-    }
-
     /// Writes the directory of one node on loopback, where no name of the container matters.
-    pub(super) async fn fill(&self, network: &NetworkConfig, http_port: u16) -> CommandResult<()> {
+    pub(super) fn fill(&self, network: &NetworkConfig, http_port: u16) -> CommandResult<()> {
         let unfinished = self.dir.join(UNFINISHED);
         if unfinished.exists() {
             std::fs::remove_dir_all(&unfinished)
@@ -166,25 +148,33 @@ impl Volume {
 
         // `init` takes no privileged port.
         let port = http_port.clamp(1024, 65_500) + PORT_DISTANCE;
-        let root = network.genesis_validators_root;
-        let time = network.genesis_time;
-        let mut init = vec![
-            "init".to_owned(),
-            format!("--to={UNFINISHED}"),
-            "--no-backups".to_owned(),
-            format!("--host=127.0.0.1:{port}"),
-            format!("--network={}", network.name_or_file),
-            // Web3Signer's options name no fee recipient, and its callers may register any.
-            "--fee-recipient=any".to_owned(),
+        let cluster = NewCluster {
+            network: network.name_or_file.clone(),
+            genesis_validators_root: network.genesis_validators_root,
+            genesis_time: network.genesis_time,
+            hosts: vec![Host::parse_node(&format!("127.0.0.1:{port}")).map_err(failed)?],
+            threshold: false,
+            clients: vec![Client::parse("validator").map_err(failed)?],
+            admin: "admin".to_owned(),
             // Taken back before the node starts. A URL must not get here, because it may hold a token.
-            "--no-doppelganger-protection".to_owned(),
-        ];
-        init.extend(root.map(|root| format!("--genesis-validators-root={root}")));
-        init.extend(time.map(|time| format!("--genesis-time={time}")));
-        self.run(init.iter().map(String::as_str)).await?;
-
-        let add_admin = format!("init admin --dir {UNFINISHED} key-manager --role key-manager");
-        self.run(add_admin.split(' ')).await?;
+            protection: ProtectionChoice {
+                beacon_urls: Vec::new(),
+                opts_out: true,
+            },
+            no_policy: false,
+            // Web3Signer's options name no fee recipient, and its callers may register any.
+            fee_recipients: vec![FeeRecipient::Any],
+            no_backups: true,
+            balancer: Host::parse("localhost").map_err(failed)?,
+            proxy_from: None,
+            allow: Vec::new(),
+            metrics_from: Vec::new(),
+            days: Some(CERTIFICATE_DAYS),
+            sealer: SealerChoice::Local,
+        };
+        // The warnings are about these choices, which the operator has not made.
+        create(&unfinished, &cluster, &|_| ())?;
+        add_admin(&unfinished, "key-manager", "key-manager", &|_| ())?;
 
         let policy = batch::read(&unfinished.join("admin/policy.yaml"))?
             .replace("\nroles:\n", &format!("\nroles:\n{KEY_MANAGER_ROLE}"));
@@ -215,55 +205,40 @@ impl Volume {
             durable::replace(&marker, policy.to_yaml().as_bytes(), PUBLIC)?;
         }
 
-        let access = format!("--profile {CLUSTER}/admin/profile.yaml --endpoint {node_url}");
-        let policy = format!("{CLUSTER}/{NOT_FORMED}");
-        let form = format!("cluster init {access} --wait 2m --policy {policy}");
-        self.run(form.split(' ')).await?;
+        let client = admin_client(&self.cluster())?.only(node_url);
+        let request = FormRequest {
+            members: read_profile(&admin_profile(&self.cluster())?)?.members,
+            policy: Some(FirstPolicy::read(marker.clone())?),
+            may_lack_policy: false,
+            wait: Some(FORMING_TIME_MAX),
+            all_must_answer: true,
+        };
+        // It is usual to wait for a node that has just started, so nothing is shown.
+        let formed = form(&client, &request, &|_| ()).await?;
+        note_formed(&self.cluster(), &formed.cluster.cluster_id);
 
-        // `cluster init` leaves the policy out if a key source was faster than an interrupted start.
-        let apply = format!("policy apply {access} {policy}");
-        self.run(apply.split(' ')).await?;
+        // Forming leaves the policy out if a key source was faster than an interrupted start.
+        let (document, _) = policy::read(&marker).map_err(failed)?;
+        policy::replace(&client, document).await?;
 
         std::fs::remove_file(&marker)?;
         Ok(durable::sync_parent(&marker)?)
     }
 
     pub(super) async fn renew_certificates(&self) -> CommandResult<()> {
-        self.run(["init", "renew", "--dir", CLUSTER]).await
+        let dir = self.cluster();
+        // It writes and syncs files, and the sidecar runs in the same task.
+        let renewal = tokio::task::spawn_blocking(move || renew(&dir, &Renewal::default(), &warn));
+        match renewal.await??.issued {
+            Some((Placed { holders, count }, _)) if count < holders.len() => Err(failed(format!(
+                "only {count} of {} were renewed, for the reasons above",
+                holders.len()
+            ))),
+            Some(_) | None => Ok(()),
+        }
     }
 
     pub(super) fn note_health_url(&self, url: &str) -> std::io::Result<()> {
         durable::replace(&self.dir.join(HEALTH_FILE), url.as_bytes(), PUBLIC)
-    }
-
-    /// Runs a command of this program on the volume. Its steps for an operator are not shown.
-    async fn run(&self, words: impl IntoIterator<Item = &str>) -> CommandResult<()> {
-        let words = Vec::from_iter(words);
-        let what = format!("`consigner {}` in {}", words.join(" "), self.dir.display());
-
-        // If `init` outlives this process, it holds the lock until its files are written.
-        let stdin = if words.first() == Some(&"init") {
-            self.lock.try_clone()?.into()
-        } else {
-            Stdio::null()
-        };
-        let output = Command::new("/proc/self/exe")
-            .arg0("consigner")
-            .args(words)
-            .env_clear()
-            .current_dir(&self.dir)
-            .stdin(stdin)
-            .kill_on_drop(true)
-            .output();
-        let output = tokio::time::timeout(COMMAND_TIME_MAX, output)
-            .await
-            .with_context(|| format!("{what} does not end"))?
-            .with_context(|| format!("{what} cannot be started"))?;
-        if output.status.success() {
-            return Ok(());
-        }
-
-        let reason = String::from_utf8_lossy(&output.stderr).replace("consigner: ", "");
-        Err(failed(format!("{what} failed:\n{reason}")))
     }
 }

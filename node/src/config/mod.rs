@@ -71,6 +71,13 @@ pub fn load(
     resolve(&gather(file, environment, flags))
 }
 
+/// [`load`] with this process's environment and no flags, and then [`Config::check_files`].
+pub fn load_and_check(file: &Path) -> Result<Loaded, ConfigError> {
+    let mut loaded = load(file, environment(), &[])?;
+    loaded.remarks.extend(loaded.config.check_files(file)?);
+    Ok(loaded)
+}
+
 /// Collects the settings of file, environment and flags, mistakes included. The file is read once:
 /// it may be a pipe.
 pub fn gather(

@@ -23,6 +23,14 @@ pub fn failed(message: impl Display) -> JobError {
     JobError::Failed(message.to_string())
 }
 
+impl JobError {
+    /// For a job that is a step of another, whose own request was not at fault.
+    pub fn into_error(self) -> Error {
+        let (Self::Usage(message) | Self::Failed(message)) = self;
+        Error::new(message)
+    }
+}
+
 impl<E: Into<Error>> From<E> for JobError {
     fn from(error: E) -> Self {
         failed(error.into())

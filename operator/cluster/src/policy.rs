@@ -116,6 +116,16 @@ impl FirstPolicy {
     }
 }
 
+/// Replaces whatever policy the cluster has.
+pub async fn replace(client: &ClusterClient, document: String) -> Result<PolicyApplied, CallError> {
+    let request = ApplyPolicy {
+        policy: document,
+        dry_run: false,
+        replaces: None,
+    };
+    client.post(path::POLICY_APPLY, &request).await
+}
+
 /// A new cluster that is held below [`RULES_WITH_BACKUP_RIGHT`] would refuse the policy of `init`, and
 /// then admit no client. Its only right to take backups is `admin.cluster`.
 pub fn fit_to_rules(policy: &mut Policy, rules: u32, notify: Notify<'_>) {

@@ -45,8 +45,9 @@ pub mod update;
 mod warning;
 
 pub use in_place::{ContainerHost, place_first_node};
+pub use lockout::read_profile;
 pub use lookup::{
-    admin_profile, check_master_key_has_arrived, directory_of, has_declined_policy,
+    admin_client, admin_profile, check_master_key_has_arrived, directory_of, has_declined_policy,
     is_init_directory, note_formed, retired_names,
 };
 pub use read::Directory;

@@ -144,17 +144,13 @@ async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, C
 /// A client with the profile of one of the directory's administrators.
 pub fn admin_client(plan: &Plan, name: &str, dir: &Path) -> JobResult<ClusterClient> {
     let file = dir.join(texts::profile_file(plan, name));
-    let profile = Profile::default()
-        .complete(Some(&file), false, &|_| None)
-        .map_err(usage)?;
-
     let Profile {
         endpoints,
         ca: Some(ca),
         cert: Some(cert),
         key: Some(key),
         ..
-    } = profile
+    } = read_profile(&file)?
     else {
         return Err(usage(format!(
             "{} must set ca, cert and key",
@@ -166,4 +162,11 @@ pub fn admin_client(plan: &Plan, name: &str, dir: &Path) -> JobResult<ClusterCli
         &ClientTls { cert, key, ca },
         1,
     )?)
+}
+
+/// The profile as the file has it, whatever the environment says.
+pub fn read_profile(file: &Path) -> JobResult<Profile> {
+    Profile::default()
+        .complete(Some(file), false, &|_| None)
+        .map_err(usage)
 }

@@ -2,7 +2,8 @@
 
 use crate::formation::{self, Formation};
 use crate::plan::{PLAN_FILE, Plan};
-use crate::{master_key, texts};
+use crate::{lockout, master_key, texts};
+use consigner_client::ClusterClient;
 use consigner_client::job::JobResult;
 use consigner_wire::DataKeys;
 use std::collections::BTreeSet;
@@ -17,6 +18,12 @@ pub fn is_init_directory(dir: &Path) -> bool {
 pub fn admin_profile(dir: &Path) -> JobResult<PathBuf> {
     let plan = Plan::read(dir)?;
     Ok(dir.join(texts::profile_file(&plan, plan.first_admin())))
+}
+
+/// A new client with that profile, which remembers nothing of earlier calls.
+pub fn admin_client(dir: &Path) -> JobResult<ClusterClient> {
+    let plan = Plan::read(dir)?;
+    lockout::admin_client(&plan, plan.first_admin(), dir)
 }
 
 /// The names that `init update --retire` has removed from the directory.

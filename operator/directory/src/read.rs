@@ -12,13 +12,12 @@ use crate::retired::Retired;
 use crate::revisions::Revisions;
 use crate::warning::{Warn, Warning};
 use crate::{
-    batch, checksum, derive, lockout, master_key, pending, protection, restore_record, settings,
-    shared, texts,
+    batch, checksum, derive, master_key, pending, protection, restore_record, settings, shared,
+    texts,
 };
 use consigner_base::error::{Context as _, Result};
 use consigner_base::output::shell_path;
 use consigner_base::{bail, pem};
-use consigner_client::ClusterClient;
 use consigner_client::job::{JobResult, failed, usage};
 use consigner_net::tls::CertificateInfo;
 use consigner_wire::HOLDER_LIST_FILE;
@@ -65,10 +64,6 @@ impl<'a> Directory<'a> {
             .clients_without_host()
             .map(String::as_str)
             .collect()
-    }
-
-    pub fn admin_client(&self) -> JobResult<ClusterClient> {
-        lockout::admin_client(&self.plan, self.plan.first_admin(), self.dir)
     }
 
     /// Without this, an edit would look as if the hosts had it.

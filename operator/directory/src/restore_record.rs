@@ -155,6 +155,12 @@ impl Record {
         Ok(record)
     }
 
+    /// For a restore whose first node has started: whether the script of 0.4.0 has restored that node.
+    /// The script set the floor at once, and recorded no backup.
+    pub const fn is_of_script(&self) -> bool {
+        self.backup.is_none()
+    }
+
     /// Whether its restore has dealt with all nodes, old and new.
     pub fn is_complete(&self, dir: &Path) -> bool {
         self.stage == Stage::Complete || dir.join(FINISHED).exists()

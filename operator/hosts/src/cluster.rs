@@ -18,22 +18,22 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(8);
 #[derive(Debug, Clone, Default)]
 pub struct Cluster {
     /// The ids of the clusters that answer.
-    pub(crate) ids: BTreeSet<String>,
-    pub(crate) is_divided: bool,
+    pub ids: BTreeSet<String>,
+    pub is_divided: bool,
     /// The nodes that answer this administrator themselves.
-    pub(crate) answering: BTreeSet<u64>,
+    pub answering: BTreeSet<u64>,
     /// Those of them that are in no cluster.
-    pub(crate) waiting: BTreeSet<u64>,
+    pub waiting: BTreeSet<u64>,
     /// Each member, with the reason if it does not serve.
-    pub(crate) members: BTreeMap<u64, Option<String>>,
-    pub(crate) leader: Option<u64>,
-    pub(crate) capacity: Capacity,
+    pub members: BTreeMap<u64, Option<String>>,
+    pub leader: Option<u64>,
+    pub capacity: Capacity,
     /// Whether the shares of some key are not with exactly the directory's nodes.
-    pub(crate) needs_repair: bool,
+    pub needs_repair: bool,
     /// Which members cannot use a beacon node, and what to do.
-    pub(crate) beacon_problems: Vec<String>,
+    pub beacon_problems: Vec<String>,
     /// Why a question has failed.
-    pub(crate) error: Option<String>,
+    pub error: Option<String>,
 }
 
 impl Cluster {
@@ -88,12 +88,12 @@ impl Cluster {
         })
     }
 
-    pub(crate) fn is_ready(&self, id: u64) -> bool {
+    pub fn is_ready(&self, id: u64) -> bool {
         self.capacity.ready.contains(&id)
     }
 
     /// Whether a node does all that can be expected of it after a restart.
-    pub(crate) fn has_back(&self, id: u64, before: &Self) -> bool {
+    pub fn has_back(&self, id: u64, before: &Self) -> bool {
         let answers = self.answering.contains(&id);
         if before.leader.is_none() && self.leader.is_none() {
             return answers;
@@ -103,7 +103,7 @@ impl Cluster {
     }
 
     /// Why a node does not serve.
-    pub(crate) fn trouble(&self, id: u64) -> &str {
+    pub fn trouble(&self, id: u64) -> &str {
         let reason = self.members.get(&id).and_then(Option::as_deref);
         reason
             .or(self.error.as_deref())

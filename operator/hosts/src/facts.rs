@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 #[derive(Clone, Default)]
-pub(crate) struct Facts {
+pub struct Facts {
     /// An entry for each target. An error says why nothing is known.
     pub services: BTreeMap<Service, Result<Found>>,
     pub cluster: Cluster,
@@ -22,7 +22,7 @@ pub(crate) struct Facts {
 
 /// A service as its machine has it.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Found {
+pub struct Found {
     /// The path of its program, if that and the service's user exist.
     pub program: Option<String>,
     /// What `consigner --version` prints.
@@ -55,7 +55,7 @@ pub(crate) struct Found {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Tpm {
+pub enum Tpm {
     #[default]
     Absent,
     Unusable,
@@ -64,7 +64,7 @@ pub(crate) enum Tpm {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum State {
+pub enum State {
     Running,
     /// It is meant to run, but cannot.
     Failing,

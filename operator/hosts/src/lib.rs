@@ -9,17 +9,16 @@
 //! Only the planner decides, and it is pure. What could stop the signing or make a second cluster
 //! it leaves to [`consigner_safety::hosts`]. The scripts report facts and move files.
 
-mod act;
+pub mod act;
 pub mod cluster;
-mod facts;
+pub mod facts;
 pub mod options;
 pub mod package;
 pub mod plan;
 pub mod remote;
-pub mod restore;
 mod run;
-mod survey;
+pub mod survey;
 mod tools;
 
 pub use run::{Operator, Outcome, Stop, run};
-pub use tools::Tools;
+pub use tools::{RepairJob, StepConsole, StepResult, Tools, await_health};

@@ -3,10 +3,12 @@
 //! Secrets travel only on standard input and output, because every user can read a command line.
 //! `scripts/as-root.sh` leads those two past `sudo`, which may record them.
 
+use crate::facts::Found;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
 use consigner_base::output::shell_word;
 use consigner_directory::goal::{Goal, LOCALHOST, Service};
+use consigner_safety::hosts::has_earlier_node_aside;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{
@@ -21,9 +23,9 @@ const DATA_SCRIPT: &str = include_str!("scripts/on-host.sh");
 const SERVICE_SCRIPT: &str = include_str!("scripts/service.sh");
 
 /// Where [`DATA_SCRIPT`] keeps the files of former nodes.
-pub(crate) const OLD_FILES: &str = "/var/lib/consigner-old";
+pub const OLD_FILES: &str = "/var/lib/consigner-old";
 /// Where the first node's host gets the sources of a restore.
-pub(crate) const RESTORE_FILES: &str = "/var/lib/consigner-setup";
+pub const RESTORE_FILES: &str = "/var/lib/consigner-setup";
 
 const AS_ROOT: &str = include_str!("scripts/as-root.sh");
 /// The lines with which [`AS_ROOT`] reports how far it has come.
@@ -78,10 +80,10 @@ pub const PRINTED_SSH: &str =
 pub const PRINTED_SCP: &str = "scp -o GSSAPIDelegateCredentials=no";
 
 /// For a question. A machine can hang after SSH has connected.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(45);
-pub(crate) const TASK_TIMEOUT: Duration = Duration::from_secs(120);
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(45);
+pub const TASK_TIMEOUT: Duration = Duration::from_secs(120);
 /// For a task that installs a package, or may copy a node's data.
-pub(crate) const LONG_TASK_TIMEOUT: Duration = Duration::from_secs(1800);
+pub const LONG_TASK_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Above the largest configuration in Base64.
 const OUTPUT_BYTES_MAX: u64 = 64 << 20;
@@ -104,21 +106,21 @@ pub struct Login {
 /// A command that has not succeeded.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
-pub(crate) struct Failure {
+pub struct Failure {
     pub error: Error,
     /// Whether the machine has let the user in, and so is switched on.
     pub has_logged_in: bool,
 }
 
 /// Keeps other runs away from a host.
-pub(crate) struct Lock {
+pub struct Lock {
     session: Child,
     heartbeat: tokio::task::JoinHandle<()>,
 }
 
 impl Login {
     /// Runs a task of `service.sh`, and returns its output.
-    pub(crate) async fn task(
+    pub async fn task(
         &self,
         host: &str,
         service: &Service,
@@ -140,7 +142,7 @@ impl Login {
     }
 
     /// Runs a task of [`DATA_SCRIPT`], and returns its output.
-    pub(crate) async fn data_task(
+    pub async fn data_task(
         &self,
         goal: &Goal,
         host: &str,
@@ -153,7 +155,23 @@ impl Login {
             .await?)
     }
 
-    pub(crate) async fn survey_data(&self, goal: &Goal, host: &str) -> Result<String, Failure> {
+    /// Stops the host's node for good, and moves its files away. `successor` is the id of the cluster that
+    /// takes its place, or empty.
+    pub async fn set_aside(&self, goal: &Goal, host: &str, successor: &str) -> Result<()> {
+        let answer = self.data_task(goal, host, &["survey-places"], &[]).await?;
+        let places = Found::parse(&String::from_utf8_lossy(&answer))?.texts;
+        if has_earlier_node_aside(
+            places.contains_key("configuration"),
+            places.contains_key("old-data"),
+        ) {
+            self.data_task(goal, host, &["date-old-files"], &[]).await?;
+        }
+        self.data_task(goal, host, &["set-aside", successor], &[])
+            .await
+            .map(drop)
+    }
+
+    pub async fn survey_data(&self, goal: &Goal, host: &str) -> Result<String, Failure> {
         let output = self
             .run(
                 host,
@@ -167,7 +185,7 @@ impl Login {
     }
 
     /// Whether an SSH server answers for the host, even one that refuses this user or has another key.
-    pub(crate) async fn is_greeted_by(&self, host: &str) -> bool {
+    pub async fn is_greeted_by(&self, host: &str) -> bool {
         // `ssh` runs this once a server has spoken, also behind a jump host.
         let report = format!("KnownHostsCommand=/bin/sh -c 'echo {GREETED} >&2'");
         let options = [&report, "BatchMode=yes", "PreferredAuthentications=none"];
@@ -184,7 +202,7 @@ impl Login {
     }
 
     /// For a host that somebody may have broken into.
-    pub(crate) fn without_password(&self) -> Self {
+    pub fn without_password(&self) -> Self {
         Self {
             user: self.user.clone(),
             ..Self::default()
@@ -192,7 +210,7 @@ impl Login {
     }
 
     /// `None` if another run has the lock.
-    pub(crate) async fn lock(&self, host: &str) -> Result<Option<Lock>> {
+    pub async fn lock(&self, host: &str) -> Result<Option<Lock>> {
         let (mut session, mut input) = self.start(host, &["sh", "-c", HOLD_LOCK]).await?;
         let output = session.stdout.take().context("ssh has no output")?;
         let mut lines = BufReader::new(output.take(OUTPUT_BYTES_MAX)).lines();
@@ -349,7 +367,7 @@ impl Login {
 }
 
 impl Lock {
-    pub(crate) fn is_held(&mut self) -> bool {
+    pub fn is_held(&mut self) -> bool {
         matches!(self.session.try_wait(), Ok(None))
     }
 }

@@ -6,12 +6,14 @@ use crate::options::{Orders, Repair, Scope};
 use crate::plan::{self, Action, Plan, Refusal, Step};
 use crate::remote::Lock;
 use crate::survey::{SETTLE_TIME, survey};
-use crate::tools::Tools;
+use crate::tools::{Tools, await_health};
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Error};
+use consigner_cluster::health::is_healthy;
 use consigner_directory::batch::write_error_context;
 use consigner_directory::formation::{self, Formation};
 use consigner_directory::goal::{Goal, NO_MEMBER, Service};
+use consigner_wire::Overview;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -288,17 +290,24 @@ impl Run<'_> {
         if self.orders.scope == Scope::Files || !left.is_empty() {
             return Ok(());
         }
-        let line = format!("cluster status --wait {}s", SETTLE_TIME.as_secs());
-        let status = self.tools.command(&self.goal, &line).output().await;
-        let status = status.context("`consigner cluster status` cannot be run")?;
-        if !status.status.success() {
-            let said = [status.stdout, status.stderr].concat();
-            let said = String::from_utf8_lossy(&said);
-            let verdict = said.lines().next().unwrap_or_default();
-            left.push(format!(
-                "see `consigner cluster status`, which says: {verdict}"
-            ));
-        }
+        let complaint = match await_health(&self.goal, SETTLE_TIME).await {
+            Ok(status) if is_healthy(&status) => return Ok(()),
+            Ok(status) => status.overview.map_or_else(
+                || "not all nodes are ready".to_owned(),
+                |Overview { verdict, .. }| {
+                    format!(
+                        "{}: {}. {}",
+                        verdict.level.name().to_uppercase(),
+                        verdict.headline,
+                        verdict.summary
+                    )
+                },
+            ),
+            Err(error) => error.to_string(),
+        };
+        left.push(format!(
+            "see `consigner cluster status`, which says: {complaint}"
+        ));
         Ok(())
     }
 }

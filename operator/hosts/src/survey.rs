@@ -15,10 +15,10 @@ use tokio::time::{Instant, sleep};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a node that runs may take to serve, as after the restart by a run that was killed.
-pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(20);
+pub const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 /// The services that have `failed` in this run are not asked again.
-pub(crate) async fn survey(
+pub async fn survey(
     tools: &Tools,
     goal: &Goal,
     scope: Scope,
@@ -57,12 +57,7 @@ pub(crate) async fn survey(
     }
 }
 
-pub(crate) async fn look_at(
-    login: &Login,
-    goal: &Goal,
-    host: &str,
-    service: &Service,
-) -> Result<Found> {
+pub async fn look_at(login: &Login, goal: &Goal, host: &str, service: &Service) -> Result<Found> {
     let task = ["survey", &goal.data_dir];
     Found::parse(
         &login

@@ -1,94 +1,236 @@
-//! What a run works with, and its orders to the cluster.
+//! What a run works with, and the jobs that it runs on the directory's cluster.
+//!
+//! These are the jobs behind `consigner cluster` and `consigner keys repair`, with all their checks. Each
+//! gets a new client, because a client remembers the cluster and the holders that it has met, and an
+//! earlier step may have replaced them.
 
 use crate::remote::Login;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
-use consigner_directory::batch;
+use consigner_client::job::JobError;
+use consigner_cluster::Notice;
+use consigner_cluster::form::{FormRequest, Formed, form};
+use consigner_cluster::health::{Status, poll_until_healthy};
+use consigner_cluster::members::{self, Change, Terms};
+use consigner_cluster::policy::FirstPolicy;
+use consigner_cluster::resume::{ResumeRequest, Resumption, resume};
 use consigner_directory::goal::Goal;
-use std::ffi::OsString;
-use std::path::PathBuf;
+use consigner_directory::{
+    admin_client, admin_profile, batch, has_declined_policy, note_formed, read_profile,
+};
+use consigner_operator_keys::import::{ImportReport, ImportRequest, import};
+use consigner_operator_keys::interrupt;
+use consigner_wire::{MembershipChange, NewJoinToken, NewMember, ReplaceMember};
+use std::path::Path;
 use std::time::Duration;
-use tokio::process::Command;
 use zeroize::Zeroizing;
 
 pub(crate) const JOIN_TOKEN: &str = "join-token";
 
-/// How a run reaches the machines and the cluster.
+const JOIN_TOKEN_LIFE: Duration = Duration::from_hours(1);
+
+/// How long a new node may take to catch up with the log.
+const CATCH_UP_TIME: Duration = Duration::from_mins(2);
+
+/// How a run reaches the machines, the cluster and the operator.
 pub struct Tools {
     pub login: Login,
+    /// For the surveys.
     pub client: ClusterClient,
-    /// This program. Its own commands change the members and repair the keys, with all their checks.
-    pub program: PathBuf,
-    pub repair_flags: Vec<OsString>,
+    pub console: Box<dyn StepConsole>,
+    /// `None` without keystores.
+    pub repair: Option<RepairJob>,
     /// How long a node may take to serve.
     pub wait: Duration,
 }
 
+/// The repair of threshold keys that follows a change of hosts.
+pub struct RepairJob {
+    pub request: ImportRequest,
+    /// Whether the operator has confirmed that no holder runs which is no longer listed.
+    pub are_old_holders_stopped: bool,
+}
+
+/// Shows what the job of a step says, and asks its questions.
+pub trait StepConsole: consigner_operator_keys::Console {
+    fn notify(&self, notice: Notice);
+    fn show(&self, result: StepResult<'_>);
+}
+
+#[derive(Clone, Copy)]
+pub enum StepResult<'a> {
+    TokenSaved(&'a NewJoinToken, &'a Path),
+    Formed(&'a Formed),
+    MembersChanged(&'a Change, &'a MembershipChange),
+    Repaired(&'a ImportReport),
+    Resumed(&'a Resumption),
+    Status(&'a Status),
+}
+
 impl Tools {
-    /// A command of this program for the directory's cluster. No word of `line` holds a space.
-    pub(crate) fn command(&self, goal: &Goal, line: &str) -> Command {
-        let mut command = Command::new(&self.program);
-        command
-            .args(line.split_whitespace())
-            .arg("--dir")
-            .arg(&goal.dir);
-        command.kill_on_drop(true);
-        command
+    pub(crate) async fn form(&self, goal: &Goal) -> Result<()> {
+        let job = async {
+            let profile = read_profile(&admin_profile(&goal.dir)?)?;
+            let request = FormRequest {
+                members: profile.members,
+                policy: profile.policy.map(FirstPolicy::read).transpose()?,
+                may_lack_policy: has_declined_policy(&goal.dir),
+                wait: Some(self.wait),
+                all_must_answer: true,
+            };
+            form(&admin_client(&goal.dir)?, &request, &|notice| {
+                self.console.notify(notice)
+            })
+            .await
+        };
+        let formed = job.await.map_err(JobError::into_error)?;
+        note_formed(&goal.dir, &formed.cluster.cluster_id);
+        self.console.show(StepResult::Formed(&formed));
+        Ok(())
     }
 
-    /// The file also tells `init update --cancel` that the node may have joined.
-    pub(crate) async fn make_token(&self, goal: &Goal, id: u64) -> Result<Zeroizing<Vec<u8>>> {
+    /// The token's file also tells `init update --cancel` that the node may have joined.
+    pub async fn make_token(&self, goal: &Goal, id: u64) -> Result<Zeroizing<Vec<u8>>> {
         let file = goal.dir.join(format!("node{id}/{JOIN_TOKEN}"));
         if file.exists() {
             std::fs::remove_file(&file)?;
         }
-        let flags = ["--to".into(), file.clone().into()];
-        if let Err(error) = self
-            .order(goal, &format!("cluster join-token --id {id}"), &flags)
-            .await
-        {
-            bail!("{error}. If that id is used up, run `consigner init node HOST --replaces {id}`");
+        match members::create_join_token(&connect(goal)?, id, JOIN_TOKEN_LIFE, Some(&file)).await {
+            Ok(token) => self.console.show(StepResult::TokenSaved(&token, &file)),
+            Err(error) => bail!(
+                "{error}. If that id is used up, run `consigner init node HOST --replaces {id}`"
+            ),
         }
         batch::read_bytes(&file)
     }
 
-    pub(crate) async fn admit(&self, goal: &Goal, id: u64, verb: &str) -> Result<()> {
+    /// Adds the node as a learner.
+    pub async fn add(&self, goal: &Goal, id: u64) -> Result<()> {
+        self.admit(goal, id, false, Change::Add).await
+    }
+
+    pub(crate) async fn replace(
+        &self,
+        goal: &Goal,
+        old: u64,
+        new: u64,
+        allow_too_few_holders: bool,
+    ) -> Result<()> {
+        let replacement = |learner| {
+            Change::Replace(ReplaceMember {
+                id: old,
+                with: NewMember {
+                    promote: true,
+                    ..learner
+                },
+            })
+        };
+        self.admit(goal, new, allow_too_few_holders, replacement)
+            .await
+    }
+
+    async fn admit(
+        &self,
+        goal: &Goal,
+        id: u64,
+        allow_too_few_holders: bool,
+        change: impl FnOnce(NewMember) -> Change,
+    ) -> Result<()> {
         let peer = &goal.node(id).context("no such node")?.peer_addr;
-        let wait = self.wait.as_secs();
-        let line = format!("cluster {verb} --peer-addr {peer} --wait {wait}s");
-        if let Err(error) = self.order(goal, &line, &[]).await {
+        let learner = NewMember {
+            id,
+            peer_addr: Some(peer.clone()),
+            api_url: String::new(),
+            promote: false,
+            catch_up_s: CATCH_UP_TIME.as_secs(),
+        };
+        let terms = Terms {
+            wait: self.wait,
+            allow_too_few_holders,
+        };
+        if let Err(error) = self.change_members(goal, &change(learner), terms).await {
             let host = goal.host_of(id);
             bail!("{error}. See `journalctl -u consigner` on {host}; the others must reach {peer}");
         }
         Ok(())
     }
 
-    /// Standard output is kept for the plan and the result.
-    pub(crate) async fn order(&self, goal: &Goal, line: &str, flags: &[OsString]) -> Result<()> {
-        let mut command = self.command(goal, line);
-        if !command
-            .args(flags)
-            .stdout(std::io::stderr())
-            .status()
-            .await?
-            .success()
-        {
-            bail!(
-                "`consigner {}` has failed for the reason above",
-                line.trim()
-            );
+    pub async fn promote(&self, goal: &Goal, ids: &[u64]) -> Result<()> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        self.change_members(
+            goal,
+            &Change::promotion(ids, CATCH_UP_TIME),
+            Terms::default(),
+        )
+        .await
+    }
+
+    pub(crate) async fn remove(
+        &self,
+        goal: &Goal,
+        id: u64,
+        allow_too_few_holders: bool,
+    ) -> Result<()> {
+        let terms = Terms {
+            allow_too_few_holders,
+            ..Terms::default()
+        };
+        self.change_members(goal, &Change::Remove(id), terms).await
+    }
+
+    async fn change_members(&self, goal: &Goal, change: &Change, terms: Terms) -> Result<()> {
+        let members = members::change(&connect(goal)?, change, terms, &|notice| {
+            self.console.notify(notice)
+        })
+        .await
+        .map_err(JobError::into_error)?;
+        self.console
+            .show(StepResult::MembersChanged(change, &members));
+        Ok(())
+    }
+
+    /// Fails unless every key that needed shares has got them.
+    pub async fn repair(&self, goal: &Goal) -> Result<()> {
+        let repair = self
+            .repair
+            .as_ref()
+            .context("add --from DIR --password-file FILE")?;
+        let client = connect(goal)?.with_old_holders_stopped(repair.are_old_holders_stopped);
+        let report = import(&client, &repair.request, &*self.console).await;
+        // The repair puts off signals until a batch is done, and further steps follow.
+        interrupt::stop_deferring()?;
+
+        let report = report.map_err(JobError::into_error)?;
+        self.console.show(StepResult::Repaired(&report));
+        if report.is_empty() || !report.is_complete() {
+            bail!("`consigner keys repair` has failed for the reason above");
         }
         Ok(())
     }
 
-    /// In one step, because two voters survive no failure.
-    pub(crate) async fn promote(&self, goal: &Goal, ids: &[u64]) -> Result<()> {
-        if ids.is_empty() {
-            return Ok(());
+    /// Fails if a doubt remains, or a key stays blocked.
+    pub async fn resume(&self, goal: &Goal, request: &ResumeRequest) -> Result<()> {
+        let resumption = resume(&connect(goal)?, request, &|notice| {
+            self.console.notify(notice)
+        })
+        .await
+        .map_err(JobError::into_error)?;
+        self.console.show(StepResult::Resumed(&resumption));
+        if !resumption.is_complete() {
+            bail!("`consigner cluster resume --at-epoch now` has failed for the reason above");
         }
-        let ids = Vec::from_iter(ids.iter().map(u64::to_string)).join(",");
-        self.order(goal, &format!("cluster promote --id {ids}"), &[])
-            .await
+        Ok(())
     }
+}
+
+/// The cluster's status once it is healthy, or when the `wait` is over.
+pub async fn await_health(goal: &Goal, wait: Duration) -> Result<Status> {
+    Ok(poll_until_healthy(&connect(goal)?, true, wait).await?)
+}
+
+fn connect(goal: &Goal) -> Result<ClusterClient> {
+    admin_client(&goal.dir).map_err(JobError::into_error)
 }

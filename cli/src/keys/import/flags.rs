@@ -34,7 +34,7 @@ pub(in crate::keys) struct ImportArgs {
 /// `consigner keys repair`.
 #[derive(Debug, Args)]
 #[command(after_help = REPAIR_EXAMPLES)]
-pub(crate) struct RepairArgs {
+pub(in crate::keys) struct RepairArgs {
     /// Also replace the keys that the cluster has whole with shares, for good. A key whose keystore
     /// does not open stays whole
     #[arg(long)]
@@ -70,16 +70,23 @@ pub(super) struct CommonArgs {
     /// Do not ask for confirmation
     #[arg(long)]
     pub(super) yes: bool,
+    #[command(flatten)]
+    pub(super) supply: SupplyArgs,
+}
+
+/// The flags of an import or a repair that `consigner apply` and `restore` take too.
+#[derive(Debug, Args)]
+pub(crate) struct SupplyArgs {
     /// For threshold keys: replace the shares even of keys that all holders have, which makes stolen
     /// shares worthless. Each key pauses until the next epoch
     #[arg(long)]
-    pub(super) fresh_shares: bool,
+    pub(crate) fresh_shares: bool,
     #[command(flatten)]
     pub(super) old_holders: OldHoldersArgs,
     #[command(flatten)]
-    pub(super) beacon: BeaconArgs,
+    pub(crate) beacon: BeaconArgs,
     #[command(flatten)]
-    pub(super) justified: JustifiedArgs,
+    pub(crate) justified: JustifiedArgs,
     #[command(flatten)]
     pub(super) enclave: EnclaveArgs,
     #[command(flatten)]

@@ -2,12 +2,13 @@
 
 mod flags;
 
-pub(super) use flags::ImportArgs;
-pub(crate) use flags::RepairArgs;
 #[cfg(feature = "postgres")]
 pub(super) use flags::SourceArgs;
+pub(crate) use flags::SupplyArgs;
+pub(super) use flags::{ImportArgs, RepairArgs};
 
 use super::harden_or_warn;
+use crate::access::AccessArgs;
 use crate::console::{Results, Terminal};
 use crate::enclave::describe_encryption;
 use crate::exit::{CommandResult, Exit};
@@ -25,13 +26,19 @@ pub(super) async fn main(ImportArgs { additions, common }: ImportArgs) -> Comman
     let request = ImportRequest {
         histories: additions.slashing_protection,
         accept: additions.accept,
-        ..common.request(scope)?
+        ..common.supply.request(scope, &common.access)?
     };
     run(&common, &request).await
 }
 
 pub(super) async fn repair(args: RepairArgs) -> CommandResult {
-    run(&args.common, &args.request()?).await
+    let scope = if args.split {
+        Scope::Split(named_keys(args.pubkey_file.as_deref())?)
+    } else {
+        Scope::Repair
+    };
+    let common = &args.common;
+    run(common, &common.supply.request(scope, &common.access)?).await
 }
 
 fn named_keys(file: Option<&Path>) -> CommandResult<Option<BTreeSet<PublicKey>>> {
@@ -39,25 +46,15 @@ fn named_keys(file: Option<&Path>) -> CommandResult<Option<BTreeSet<PublicKey>>>
     Ok(keys.map(|keys| keys.into_iter().collect()))
 }
 
-impl RepairArgs {
-    pub(crate) fn request(&self) -> CommandResult<ImportRequest> {
-        self.common.request(if self.split {
-            Scope::Split(named_keys(self.pubkey_file.as_deref())?)
-        } else {
-            Scope::Repair
-        })
-    }
-
-    pub(crate) const fn are_old_holders_stopped(&self) -> bool {
-        self.common.old_holders.old_holders_stopped
-    }
-}
-
-impl CommonArgs {
-    fn request(&self, scope: Scope) -> CommandResult<ImportRequest> {
+impl SupplyArgs {
+    pub(crate) fn request(
+        &self,
+        scope: Scope,
+        access: &AccessArgs,
+    ) -> CommandResult<ImportRequest> {
         // A missing source is reported before anything about the cluster.
         self.source.config().map_err(usage)?;
-        let trust = self.enclave.trust(&self.access)?;
+        let trust = self.enclave.trust(access)?;
         Ok(ImportRequest {
             supply: self.source.supply(trust, &self.beacon, self.justified)?,
             scope,
@@ -66,21 +63,33 @@ impl CommonArgs {
             accept: Vec::new(),
         })
     }
+
+    pub(crate) const fn are_old_holders_stopped(&self) -> bool {
+        self.old_holders.old_holders_stopped
+    }
+
+    /// What to say if the sources have no key.
+    pub(crate) fn no_key_found(&self) -> String {
+        format!(
+            "no key found in {}",
+            self.source.searched_locations().join(", ")
+        )
+    }
 }
 
 async fn run(args: &CommonArgs, request: &ImportRequest) -> CommandResult {
     harden_or_warn();
-    let client = args.old_holders.apply_to(args.access.admin_client()?);
+    let client = args
+        .supply
+        .old_holders
+        .apply_to(args.access.admin_client()?);
     let terminal = Terminal::new(args.yes, Results::unless_json(args.access.json));
     let report = import(&client, request, &terminal).await?;
     print_report(&report, &terminal);
     args.access.print_if_json(&report);
 
     if report.is_empty() {
-        return Err(failed(format!(
-            "no key found in {}",
-            args.source.searched_locations().join(", ")
-        )));
+        return Err(failed(args.supply.no_key_found()));
     }
     Ok(if report.is_complete() {
         Exit::Done

@@ -4,7 +4,7 @@
 mod restart;
 mod secrets;
 
-pub(crate) use secrets::seal_spare_copies;
+pub use secrets::seal_spare_copies;
 
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
@@ -29,7 +29,7 @@ use zeroize::Zeroizing;
 const PACKAGE_BYTES_MAX: u64 = 1 << 30;
 const NOT_SPARE: &str = "the cluster cannot spare it now";
 
-pub(crate) struct Actor<'a> {
+pub struct Actor<'a> {
     pub tools: &'a Tools,
     pub goal: &'a Goal,
     pub orders: &'a Orders,
@@ -66,20 +66,14 @@ impl Actor<'_> {
             Action::Install(id) => self.install(*id).await,
             Action::Form => {
                 formation::advance(&self.goal.dir, Formation::Forming)?;
-                let wait = self.tools.wait.as_secs();
-                self.tools
-                    .order(self.goal, &format!("cluster init --wait {wait}s"), &[])
-                    .await
+                self.tools.form(self.goal).await
             }
-            Action::Add(id) => {
-                self.tools
-                    .admit(self.goal, *id, &format!("add --id {id} --no-promote"))
-                    .await
-            }
+            Action::Add(id) => self.tools.add(self.goal, *id).await,
             Action::Promote(ids) => self.tools.promote(self.goal, ids).await,
             Action::Replace { old, new } => {
-                let verb = format!("replace --id {old} --with {new} {}", self.holder_flag());
-                self.tools.admit(self.goal, *new, &verb).await
+                self.tools
+                    .replace(self.goal, *old, *new, self.orders.allow_too_few_holders)
+                    .await
             }
             Action::Remove(id) => {
                 self.await_cluster(|it| {
@@ -89,8 +83,9 @@ impl Actor<'_> {
                         .map_err(Error::from)
                 })
                 .await?;
-                let line = format!("cluster remove --id {id} {}", self.holder_flag());
-                self.tools.order(self.goal, &line, &[]).await
+                self.tools
+                    .remove(self.goal, *id, self.orders.allow_too_few_holders)
+                    .await
             }
             Action::Dismiss(id) => {
                 self.dismiss(*id, host).await;
@@ -98,11 +93,7 @@ impl Actor<'_> {
             }
             Action::Erase(id) => self.erase(*id, host).await,
             Action::Seal(..) => seal_spare_copies(&self.tools.login, self.goal, host).await,
-            Action::Repair => {
-                self.tools
-                    .order(self.goal, "keys repair", &self.tools.repair_flags)
-                    .await
-            }
+            Action::Repair => self.tools.repair(self.goal).await,
             Action::StartSidecar { service, .. } => self.start_sidecar(service).await,
             Action::ConfigureBalancer { is_new } => self.configure_balancer(*is_new).await,
             Action::StartBackups(admin) => self.start_backups(admin).await,
@@ -156,11 +147,7 @@ impl Actor<'_> {
         .await?;
 
         let host = self.goal.host_of(id);
-        self.tools
-            .login
-            .data_task(self.goal, host, &["set-aside", ""], &[])
-            .await?;
-        Ok(())
+        self.tools.login.set_aside(self.goal, host, "").await
     }
 
     async fn install(&self, id: u64) -> Result<()> {
@@ -289,14 +276,6 @@ impl Actor<'_> {
             capacity.splits.clear();
         }
         capacity
-    }
-
-    const fn holder_flag(&self) -> &'static str {
-        if self.orders.allow_too_few_holders {
-            "--allow-too-few-holders"
-        } else {
-            ""
-        }
     }
 
     fn found(&self, service: &Service) -> Result<&Found> {

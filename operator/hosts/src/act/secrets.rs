@@ -18,7 +18,7 @@ use consigner_directory::goal::{
 const NAMED_MAX: usize = 10;
 
 /// Seals or erases the plain copies of the master keys that nothing on `host` reads.
-pub(crate) async fn seal_spare_copies(login: &Login, goal: &Goal, host: &str) -> Result<()> {
+pub async fn seal_spare_copies(login: &Login, goal: &Goal, host: &str) -> Result<()> {
     let found = look_at(login, goal, host, &ANY_NODE).await?;
     dispose(login, host, &spare_copies(goal, &found)).await
 }
@@ -130,7 +130,7 @@ impl Actor<'_> {
         dispose(login, host, &files.collect::<Vec<_>>()).await?;
         // Last, because a repeated run knows the node by its settings.
         if erasure.is_installed {
-            login.data_task(goal, host, &["set-aside", ""], &[]).await?;
+            login.set_aside(goal, host, "").await?;
             login
                 .data_task(goal, host, &["date-old-files"], &[])
                 .await?;

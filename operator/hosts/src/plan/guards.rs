@@ -5,7 +5,7 @@ use crate::facts::Found;
 use consigner_base::pem;
 use consigner_directory::goal::{MASTER_KEY, Protection, Service, Target};
 use consigner_net::tls::{CertificateInfo, last_issued};
-use consigner_safety::hosts::Occupant;
+use consigner_safety::hosts::{GivenRevision, Occupant, Outdated};
 use std::path::Path;
 
 impl Planner<'_> {
@@ -107,13 +107,25 @@ impl Planner<'_> {
     fn check_revision(&self, service: &Service, target: &Target, found: &Found) -> Verdict {
         let ours = &self.goal.cluster;
         let revisions = &self.goal.revisions;
-        let evidence = match found.revision(service) {
-            Some(it) if it.cluster == *ours && !revisions.contains(&it) => {
-                Some(format!("revision {} of another copy", it.number))
+        let revision = found.revision(service);
+        let given = match &revision {
+            Some(given) if given.cluster == *ours && !revisions.contains(given) => {
+                GivenRevision::Unknown
             }
-            Some(it) if Some(&it) != revisions.last() => None,
-            None if found.node().is_some_and(|(cluster, _)| cluster != *ours) => None,
-            Some(_) | None => newer_file(target, found).map(|name| format!("a newer {name}")),
+            Some(given) if Some(given) == revisions.last() => GivenRevision::Latest,
+            Some(_) => GivenRevision::Superseded,
+            None if found.node().is_some_and(|(cluster, _)| cluster != *ours) => {
+                GivenRevision::Superseded
+            }
+            None => GivenRevision::Unrecorded,
+        };
+        let newer_file = newer_file(target, found);
+        let evidence = match given.outdates_copy(newer_file.is_some()) {
+            Some(Outdated::ByRevision) => {
+                revision.map(|given| format!("revision {} of another copy", given.number))
+            }
+            Some(Outdated::ByFile) => newer_file.map(|name| format!("a newer {name}")),
+            None => None,
         };
 
         match evidence {

@@ -2,18 +2,18 @@
 
 mod backups;
 mod clients;
-pub(crate) mod erasure;
+pub mod erasure;
 mod files;
 mod guards;
 mod members;
 mod nodes;
-pub(crate) mod sealing;
+pub mod sealing;
 mod step;
 #[cfg(test)]
 mod tests;
 
 pub use step::Step;
-pub(crate) use step::{Action, Delivery, Waiver};
+pub use step::{Action, Delivery, Waiver};
 
 use crate::facts::{Facts, Found};
 use crate::options::{Orders, Scope};
@@ -38,7 +38,7 @@ pub struct Plan {
 
 /// Why no step may be taken, and the way out.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refusal {
+pub enum Refusal {
     #[error("{0}")]
     Facts(String),
     #[error(
@@ -63,7 +63,7 @@ fn offer_files(refusal: Refusal) -> Refusal {
     }
 }
 
-pub(crate) fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, Refusal> {
+pub fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, Refusal> {
     let mut planner = Planner::new(goal, orders, facts);
     planner.check_machines()?;
     // First, so that an outdated copy is refused even if this run is killed.
@@ -90,7 +90,7 @@ pub(crate) fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, 
 }
 
 /// Only the steps for the sidecars, HAProxy and the backup timer.
-pub(crate) fn for_clients(goal: &Goal, orders: &Orders, facts: &Facts) -> Plan {
+pub fn for_clients(goal: &Goal, orders: &Orders, facts: &Facts) -> Plan {
     let mut planner = Planner::new(goal, orders, facts);
     planner.update_clients();
     planner.report_unreached();

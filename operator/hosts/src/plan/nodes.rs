@@ -6,8 +6,7 @@ use super::{Action, Planner, Waiver};
 use crate::facts::{Found, State};
 use crate::options::Scope;
 use consigner_directory::goal::{Protection, Service};
-use consigner_safety::hosts::Occupant;
-use consigner_safety::quorum::majority;
+use consigner_safety::hosts::{Occupant, excludes_other_runs};
 
 impl<'a> Planner<'a> {
     /// The nodes that are on their hosts, and that no step has started yet.
@@ -126,12 +125,11 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Two runs meet at a lock only if each has reached most hosts.
     pub(super) fn check_most_hosts_answer(&self) -> Result<(), String> {
         let ids = self.goal.nodes.iter().map(|node| node.id);
         let members = Vec::from_iter(ids.filter(|id| self.may_be_member(*id)));
         let reached = members.iter().filter(|id| self.found(**id).is_some());
-        if reached.count() >= majority(members.len()) {
+        if excludes_other_runs(reached.count(), members.len()) {
             return Ok(());
         }
         Err(

@@ -11,11 +11,11 @@ use std::fmt;
 pub struct Step {
     /// `None` for an order to the cluster.
     pub host: Option<String>,
-    pub(crate) action: Action,
+    pub action: Action,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Action {
+pub enum Action {
     /// Gives the machine the directory's revisions.
     Record(Service),
     Package(Service),
@@ -61,14 +61,14 @@ pub(crate) enum Action {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Waiver {
+pub enum Waiver {
     IsDown,
     PauseAccepted,
 }
 
 /// The names of files to write, and the settings that they change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Delivery {
+pub struct Delivery {
     pub files: Vec<String>,
     pub changes: Vec<Change>,
     /// The name of the master key that a keyholder with its own unit gets.
@@ -120,7 +120,7 @@ impl Step {
     }
 
     /// The service that the run can go on without, should this step fail.
-    pub(crate) fn dispensable_service(&self) -> Option<Service> {
+    pub fn dispensable_service(&self) -> Option<Service> {
         match &self.action {
             Action::Restart {
                 id,

@@ -109,10 +109,16 @@ put_back() {
     move_back /etc/consigner config
 }
 
+# What decides whether a node that was set aside before must make room.
+survey_places() {
+    echo
+    if [ -s $config ]; then text configuration </dev/null; fi
+    if [ -e "$old/data" ]; then text old-data </dev/null; fi
+    echo fact end
+}
+
 # set_aside [SUCCESSOR]
 set_aside() {
-    # A node was installed since an earlier run, or the operator went back, so the present files are the newer ones.
-    if [ -s $config ] && [ -e "$old/data" ]; then date_old_files; fi
     mkdir -p "$old"
     if [ -n "$1" ]; then
         if [ -s $config ] && [ ! -e "$old/successor" ] && ! systemctl --quiet is-enabled consigner 2>/dev/null &&
@@ -167,6 +173,7 @@ keep_watermarks() {
 trap '' HUP
 case $task in
 survey) survey ;;
+survey-places) survey_places ;;
 send-disk) send_disk "$@" ;;
 receive) receive "$@" ;;
 stop) stop ;;

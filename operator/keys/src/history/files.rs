@@ -1,6 +1,5 @@
 //! Reads interchange files (EIP-3076): one, several, or a directory with one for each key.
 
-use crate::console::{Console, Event};
 use consigner_base::format::BinaryFormat;
 use consigner_base::{file, text};
 use consigner_client::job::{JobError, JobResult, failed, usage};
@@ -21,13 +20,13 @@ const NON_HISTORY_NAME_PARTS: &[&str] =
 /// Merges these files and directories into one interchange.
 ///
 /// A single unusable file fails the whole call, because a validator whose history is skipped could
-/// sign slashable messages.
-pub fn read_histories(paths: &[PathBuf], console: &dyn Console) -> JobResult<Interchange> {
+/// sign slashable messages. Only a client's own database is skipped, and passed to `on_database`.
+pub fn read_histories(paths: &[PathBuf], on_database: &dyn Fn(&Path)) -> JobResult<Interchange> {
     let mut merged: Option<Interchange> = None;
     for root in paths {
         let mut found_history = false;
         for path in list_files(root, 0)? {
-            let Some(history) = read_history(&path, path == *root, console)? else {
+            let Some(history) = read_history(&path, path == *root, on_database)? else {
                 continue;
             };
             match &mut merged {
@@ -84,9 +83,9 @@ fn list_files(path: &Path, depth: usize) -> JobResult<Vec<PathBuf>> {
 fn read_history(
     path: &Path,
     is_named: bool,
-    console: &dyn Console,
+    on_database: &dyn Fn(&Path),
 ) -> JobResult<Option<Interchange>> {
-    if !is_named && !may_be_history(path, console).map_err(|error| read_error(path, error))? {
+    if !is_named && !may_be_history(path, on_database).map_err(|error| read_error(path, error))? {
         return Ok(None);
     }
 
@@ -120,7 +119,7 @@ fn read_history(
 }
 
 /// Whether a file found in a directory may be an export, including a failed or compressed one.
-fn may_be_history(path: &Path, console: &dyn Console) -> io::Result<bool> {
+fn may_be_history(path: &Path, on_database: &dyn Fn(&Path)) -> io::Result<bool> {
     // Matches `history.json.txt` too, but not a keystore's lock file.
     let name = path
         .file_name()
@@ -144,7 +143,7 @@ fn may_be_history(path: &Path, console: &dyn Console) -> io::Result<bool> {
     if matches!(format, Some(BinaryFormat::Database(_)))
         || (text.contains("lastSigned") && !looks_like_history(&text))
     {
-        console.tell(Event::SkippedDatabase(path));
+        on_database(path);
         return Ok(false);
     }
 
@@ -191,8 +190,7 @@ mod tests {
     }
 
     fn slots(paths: &[PathBuf]) -> Result<Vec<u64>, String> {
-        let all =
-            read_histories(paths, &crate::console::Silent).map_err(|error| error.to_string())?;
+        let all = read_histories(paths, &|_| ()).map_err(|error| error.to_string())?;
         Ok(all
             .reduce()
             .iter()

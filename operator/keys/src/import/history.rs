@@ -1,7 +1,7 @@
 //! The signing history of imported keys, split into a part for each batch.
 
 use super::importer::Importer;
-use crate::console::Console;
+use crate::console::{Console, Event};
 use crate::history::read_histories;
 use consigner_base::error::Result;
 use consigner_client::job::JobResult;
@@ -33,7 +33,8 @@ pub struct History {
 impl History {
     /// Reads files, and directories of them.
     pub fn read(paths: &[PathBuf], console: &dyn Console) -> JobResult<Self> {
-        let interchange = read_histories(paths, console)?;
+        let interchange =
+            read_histories(paths, &|path| console.tell(Event::SkippedDatabase(path)))?;
         let by_key: BTreeMap<_, _> = interchange
             .validators()
             .iter()

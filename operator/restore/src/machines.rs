@@ -1,20 +1,20 @@
 //! The machines of a production cluster, which are reached as `apply` reaches them.
 
-use super::facts::{Disk, Files, Folder, Host, Sidecar};
-use super::job::Job;
-use super::plan::Plan;
-use super::site::{ByHand, SUCCESSOR, Site};
-use crate::act::{Actor, seal_spare_copies};
-use crate::facts::{Facts, Found, State};
-use crate::plan::{Action, Step};
-use crate::remote::{Lock, Login, OLD_FILES, RESTORE_FILES as WORK, TASK_TIMEOUT};
-use crate::survey::look_at;
-use crate::tools::Tools;
+use crate::facts::{Disk, Files, Folder, Host, Sidecar};
+use crate::job::Job;
+use crate::plan::Plan;
+use crate::site::{ByHand, FirstNodeReport, SUCCESSOR, Site};
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::{bail, file, host};
 use consigner_directory::goal::{LOCALHOST, NODE_SETTINGS, PROFILE, Service, Target};
 use consigner_directory::restore_record::PREDECESSORS_FILE;
 use consigner_directory::{batch, checksum};
+use consigner_hosts::Tools;
+use consigner_hosts::act::{Actor, seal_spare_copies};
+use consigner_hosts::facts::{Facts, Found, State};
+use consigner_hosts::plan::{Action, Step};
+use consigner_hosts::remote::{Lock, Login, OLD_FILES, RESTORE_FILES as WORK, TASK_TIMEOUT};
+use consigner_hosts::survey::look_at;
 use consigner_net::tls::last_issued;
 use consigner_raft::restore::Source;
 use consigner_rules::primitives::ClusterId;
@@ -28,7 +28,7 @@ use zeroize::Zeroizing;
 const SECRETS: &str = "/run/consigner-restore";
 const SOURCE_BYTES_MAX: u64 = 4 << 30;
 
-pub(super) struct Machines<'a> {
+pub(crate) struct Machines<'a> {
     tools: &'a Tools,
     job: &'a Job,
     /// For the hosts that are said to be switched off.
@@ -237,7 +237,9 @@ impl Site for Machines<'_> {
 
     async fn set_aside(&self, host: &str, successor: Option<ClusterId>) -> Result<()> {
         let mark = successor.map(|it| it.to_string()).unwrap_or_default();
-        self.task(host, &["set-aside", &mark]).await?;
+        self.login(host)
+            .set_aside(&self.job.goal, host, &mark)
+            .await?;
         if successor.is_none() {
             self.task(host, &["date-old-files"]).await?;
         } else if !self.job.reads_disk_of(host) {
@@ -248,17 +250,14 @@ impl Site for Machines<'_> {
         Ok(())
     }
 
-    async fn restore(
-        &self,
-        plan: &Plan<'_>,
-        predecessors: &str,
-        flags: &[String],
-    ) -> Result<String> {
+    async fn restore(&self, plan: &Plan<'_>, predecessors: &str) -> Result<FirstNodeReport> {
         let told = &self.job.record.told;
         let target = &self.job.goal.targets[&Service::Node(self.job.first().id)];
         let host = &target.host;
         let config = format!("node/{NODE_SETTINGS}");
-        let mut flags = flags.to_vec();
+        let mut flags = vec!["--yes".to_owned()];
+        flags.extend(self.job.allow_future.then(|| "--allow-future".to_owned()));
+        flags.extend(plan.deleted.iter().map(|key| format!("--deleted={key}")));
         flags.extend(told.archive.then(|| format!("--archive={config}")));
 
         let mut files = Files::new();
@@ -320,7 +319,9 @@ impl Site for Machines<'_> {
             .login
             .data_task(&self.job.goal, host, &task, flags.as_bytes())
             .await?;
-        Ok(String::from_utf8_lossy(&report).into_owned())
+        Ok(FirstNodeReport::Printed(
+            String::from_utf8_lossy(&report).into_owned(),
+        ))
     }
 
     async fn keep_watermarks(&self, id: u64) -> Result<()> {

@@ -1,6 +1,6 @@
 //! After a restore run as root, transfers ownership of the files to the node's user.
 
-use crate::output::shell_path;
+use consigner_base::output::shell_path;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;

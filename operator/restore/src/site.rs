@@ -1,7 +1,8 @@
 //! Where the nodes run: on machines, or in the folders of a trial.
 
-use super::facts::{Disk, Folder, Host, Sidecar};
-use super::plan::Plan;
+use crate::facts::{Disk, Folder, Host, Sidecar};
+use crate::first_node::RestoreReport;
+use crate::plan::Plan;
 use consigner_base::error::Result;
 use consigner_raft::restore::Source;
 use consigner_rules::primitives::ClusterId;
@@ -9,13 +10,20 @@ use consigner_storage::backup::OldMember;
 use std::collections::BTreeMap;
 
 /// The file in a folder that was set aside which names the cluster that took its place.
-pub(super) const SUCCESSOR: &str = "successor";
+pub(crate) const SUCCESSOR: &str = "successor";
 
 /// A command with which the operator must start a node.
-pub(super) type ByHand = Option<String>;
+pub(crate) type ByHand = Option<String>;
+
+/// What the first node has got.
+pub enum FirstNodeReport {
+    Local(Box<RestoreReport>),
+    /// What `consigner cluster restore` has printed on the node's machine, which may have another release.
+    Printed(String),
+}
 
 /// Reports facts and moves files. Every method may be repeated.
-pub(super) trait Site {
+pub(crate) trait Site {
     fn host_of(&self, member: &OldMember) -> String;
     /// `None` for a further name of a host that has been looked at.
     async fn look_at(&mut self, host: &str) -> Result<Option<Host>>;
@@ -29,13 +37,8 @@ pub(super) trait Site {
     async fn install_package(&self, id: u64) -> Result<()>;
     /// Without a successor, the files are those of a restore that is taken back.
     async fn set_aside(&self, host: &str, successor: Option<ClusterId>) -> Result<()>;
-    /// Runs `cluster restore` with these further flags, and returns its report.
-    async fn restore(
-        &self,
-        plan: &Plan<'_>,
-        predecessors: &str,
-        flags: &[String],
-    ) -> Result<String>;
+    /// Writes the first node's data, without the plan's deleted keys.
+    async fn restore(&self, plan: &Plan<'_>, predecessors: &str) -> Result<FirstNodeReport>;
     /// Gives a node that has never run the record of its host's former keyholder.
     async fn keep_watermarks(&self, id: u64) -> Result<()>;
     async fn install(&self, id: u64) -> Result<ByHand>;

@@ -1,19 +1,19 @@
 //! Gathers the facts. It follows the members that the sources name, wherever the directory has them.
 
-use super::facts::{Facts, Host, Progress};
-use super::job::Job;
-use super::site::Site;
-use crate::tools::Tools;
+use crate::facts::{Facts, Host, Progress};
+use crate::job::Job;
+use crate::site::Site;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::host;
 use consigner_client::together::View;
 use consigner_client::{ClusterClient, admin};
 use consigner_directory::restore_record::STARTED;
+use consigner_hosts::Tools;
 use consigner_rules::primitives::ClusterId;
 use consigner_safety::threshold::view::KeyView;
 use std::collections::BTreeSet;
 
-pub(super) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Result<Facts> {
+pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Result<Facts> {
     let mut facts = Facts {
         has_started: job.goal.dir.join(STARTED).try_exists()?,
         sidecars: site.sidecars().await,
@@ -72,7 +72,7 @@ pub(super) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
 }
 
 /// Fails unless the first node of the new cluster answers, and knows a leader.
-pub(super) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
+pub(crate) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
     let client = tools.client.only(&job.first().url);
     let status = admin::status(&client).await?;
     let cluster = cluster_at(&client).await;

@@ -1,21 +1,21 @@
 //! Carries out one step. A step that an earlier run has taken is harmless.
 
-use super::facts::{Facts, Host, Progress};
-use super::go_back::{folder_to_put_back, is_of_lost_cluster, marked_folders};
-use super::job::Job;
-use super::plan::Plan;
-use super::site::Site;
-use super::step::{Action, RESUME, Step};
-use super::survey::progress;
-use crate::act::Actor;
-use crate::options::Scope;
-use crate::survey::survey;
-use crate::tools::Tools;
-use consigner_base::bail;
-use consigner_base::error::{Context as _, Result};
+use crate::facts::{Facts, Host, Progress};
+use crate::go_back::{folder_to_put_back, is_of_lost_cluster, marked_folders};
+use crate::job::Job;
+use crate::plan::Plan;
+use crate::problem::{Problem, Result};
+use crate::site::{FirstNodeReport, Site};
+use crate::step::{Action, Step};
+use crate::survey::progress;
+use consigner_base::error::{Context as _, Error};
 use consigner_client::together::{View, history};
 use consigner_client::{ClusterClient, keys, retry};
-use consigner_directory::restore_record::{RECORD_FILE, Record, STARTED, Stage, write_file};
+use consigner_directory::restore_record::{Record, STARTED, Stage, write_file};
+use consigner_hosts::Tools;
+use consigner_hosts::act::Actor;
+use consigner_hosts::options::Scope;
+use consigner_hosts::survey::survey;
 use consigner_rules::PublicKey;
 use consigner_safety::threshold::view::KeyView;
 use consigner_storage::backup::Predecessors;
@@ -28,20 +28,16 @@ const FORGETTING_TIME: Duration = Duration::from_secs(30);
 /// A holder that was just started takes a moment to answer.
 const STARTING_TIME: Duration = Duration::from_secs(30);
 
-/// How many deleted keys a refusal names.
-const NAMED_MAX: usize = 20;
-
-pub(super) struct Restorer<'a, S> {
+pub(crate) struct Restorer<'a, S> {
     pub site: S,
     pub tools: &'a Tools,
     pub job: &'a Job,
     pub is_dry: bool,
-    /// What `cluster restore` has printed.
-    pub report: Option<String>,
+    pub report: Option<FirstNodeReport>,
     /// The commands that the operator must run before the restore can go on.
     pub by_hand: Vec<String>,
     /// What has failed without holding up the rest.
-    pub left: Vec<String>,
+    pub left: Vec<Problem>,
 }
 
 impl<S: Site> Restorer<'_, S> {
@@ -49,33 +45,28 @@ impl<S: Site> Restorer<'_, S> {
         let Self { tools, job, .. } = *self;
         let host = &step.place;
         match step.action {
-            Action::Package(id) => self.site.install_package(id).await,
-            Action::SetAside => self.site.set_aside(host, Some(job.cluster)).await,
-            Action::Restore(_) => self.restore(plan, facts).await,
-            Action::Start(id) => self.start(id, facts).await,
+            Action::Package(id) => self.site.install_package(id).await?,
+            Action::SetAside => self.site.set_aside(host, Some(job.cluster)).await?,
+            Action::Restore(_) => self.restore(plan, facts).await?,
+            Action::Start(id) => self.start(id, facts).await?,
             Action::Add(id) => {
-                if self.await_leader().await?.voters.contains(&id) {
-                    return Ok(());
+                if !self.await_leader().await?.voters.contains(&id) {
+                    tools.add(&job.goal, id).await?;
                 }
-                tools
-                    .admit(&job.goal, id, &format!("add --id {id} --no-promote"))
-                    .await
             }
             Action::Promote => {
                 let mut learners = self.await_leader().await?.learners;
                 learners.retain(|id| job.goal.node(*id).is_some());
-                tools.promote(&job.goal, &learners).await
+                tools.promote(&job.goal, &learners).await?;
             }
-            Action::Resume => self.resume(plan).await,
-            Action::Delete => self.delete(plan).await,
-            Action::Clients => {
-                self.update_clients().await;
-                Ok(())
-            }
-            Action::Repair => self.repair().await,
-            Action::Withdraw => self.site.set_aside(host, None).await,
-            Action::PutBack => self.put_back(host).await,
+            Action::Resume => self.resume(plan).await?,
+            Action::Delete => self.delete(plan).await?,
+            Action::Clients => self.update_clients().await,
+            Action::Repair => self.repair().await?,
+            Action::Withdraw => self.site.set_aside(host, None).await?,
+            Action::PutBack => self.put_back(host).await?,
         }
+        Ok(())
     }
 
     /// A key that is named too late must not look as if it were left out.
@@ -106,27 +97,10 @@ impl<S: Site> Restorer<'_, S> {
         if found.is_empty() {
             return Ok(());
         }
-
-        let mut names = Vec::from_iter(found.iter().take(NAMED_MAX).map(PublicKey::to_string));
-        names.extend(
-            (found.len() > NAMED_MAX).then(|| format!("and {} more", found.len() - NAMED_MAX)),
-        );
-        let cure = if is_resumed {
-            format!(
-                "Run `consigner keys delete` now for each key that may sign elsewhere, and repeat this command. \
-                 If you have imported one again since, add --forget deleted, --deleted with all other keys that \
-                 {RECORD_FILE} lists as deleted, and --ignore-disk for each returned host that records its deletion"
-            )
-        } else {
-            format!(
-                "Nothing signs yet, so do not resume this cluster. {}; that restore leaves it out",
-                job.how_to_start_again()
-            )
-        };
-        bail!(
-            "The first node is already restored, and has the deleted key {}. {cure}",
-            names.join(", ")
-        )
+        Err(Problem::HasDeletedKeys {
+            keys: found,
+            is_resumed,
+        })
     }
 
     async fn restore(&mut self, plan: &Plan<'_>, facts: &Facts) -> Result<()> {
@@ -140,10 +114,7 @@ impl<S: Site> Restorer<'_, S> {
                 .collect(),
         })?;
 
-        let mut flags = vec!["--yes".to_owned()];
-        flags.extend(job.allow_future.then(|| "--allow-future".to_owned()));
-        flags.extend(plan.deleted.iter().map(|key| format!("--deleted={key}")));
-        self.report = Some(self.site.restore(plan, &predecessors, &flags).await?);
+        self.report = Some(self.site.restore(plan, &predecessors).await?);
 
         Record::update(&job.goal.dir, |record| {
             record.told.clone_from(&job.record.told);
@@ -156,7 +127,7 @@ impl<S: Site> Restorer<'_, S> {
                     .to_owned(),
             );
         })?;
-        write_file(&job.goal.dir.join(STARTED), "")
+        Ok(write_file(&job.goal.dir.join(STARTED), "")?)
     }
 
     async fn start(&mut self, id: u64, facts: &Facts) -> Result<()> {
@@ -191,10 +162,10 @@ impl<S: Site> Restorer<'_, S> {
         // The holders' kept records would make such a key pass for the cluster's.
         keys::stop_holders(&self.client(), &Vec::from_iter(plan.deleted.clone())).await?;
         if let Some(reason) = &plan.reason_to_wait {
-            bail!("{reason}");
+            return Err(reason.clone());
         }
 
-        // `cluster resume` names an old node that is still met after this.
+        // The resume names an old node that is still met after this.
         let is_alone = || async {
             match self.await_leader().await {
                 Ok(progress) if progress.meets_others => Err(()),
@@ -204,12 +175,14 @@ impl<S: Site> Restorer<'_, S> {
         let _has_timed_out = retry(FORGETTING_TIME, |()| true, is_alone).await;
 
         let job = self.job;
-        let result = self.tools.order(&job.goal, RESUME, &job.resume_flags).await;
-        // The command also reports the holders' floors, which the repair sets anew.
+        let result = self.tools.resume(&job.goal, &job.resume).await;
+        // The job also reports the holders' floors, which the repair sets anew.
         if self.await_leader().await?.is_resumed {
-            return Record::update(&job.goal.dir, |it| it.stage = Stage::Resumed);
+            return Ok(Record::update(&job.goal.dir, |it| {
+                it.stage = Stage::Resumed
+            })?);
         }
-        result
+        Ok(result?)
     }
 
     /// The holders have kept their records, and so would vouch for a key that only the log has lost.
@@ -222,9 +195,9 @@ impl<S: Site> Restorer<'_, S> {
                 answer.status.as_str(),
                 "deleted" | "not_active" | "not_found"
             ) {
-                bail!(
-                    "the holders have not deleted {key}: {}",
-                    answer.message.unwrap_or_default()
+                let reason = answer.message.unwrap_or_default();
+                return Err(
+                    Error::new(format!("the holders have not deleted {key}: {reason}")).into(),
                 );
             }
         }
@@ -238,17 +211,11 @@ impl<S: Site> Restorer<'_, S> {
                 .await?
                 .certain()?;
         }
-        tools
-            .order(
-                &job.goal,
-                "keys repair --old-holders-stopped",
-                &tools.repair_flags,
-            )
-            .await?;
+        tools.repair(&job.goal).await?;
 
         // The first resume may have missed a holder, and its floor lasts longer than a repair's.
-        let resumed = tools.order(&job.goal, RESUME, &job.resume_flags).await;
-        self.left.extend(resumed.err().map(|it| it.to_string()));
+        let resumed = tools.resume(&job.goal, &job.resume).await;
+        self.left.extend(resumed.err().map(Problem::Failed));
         Ok(())
     }
 
@@ -265,8 +232,8 @@ impl<S: Site> Restorer<'_, S> {
         let mut goal = job.goal.clone();
         goal.former_clusters = job.replaced().iter().map(|it| hex::encode(it.0)).collect();
         let facts = survey(tools, &goal, Scope::Files, &BTreeMap::new(), Duration::ZERO).await;
-        let plan = crate::plan::for_clients(&goal, &job.orders, &facts);
-        self.left.extend(plan.left);
+        let plan = consigner_hosts::plan::for_clients(&goal, &job.orders, &facts);
+        self.left.extend(plan.left.into_iter().map(Problem::Client));
 
         let mut actor = Actor {
             tools,
@@ -281,7 +248,10 @@ impl<S: Site> Restorer<'_, S> {
                 && let Err(error) = actor.take(step).await
             {
                 failed.push(step.dispensable_service());
-                self.left.push(format!("{}: {step}: {error}", step.place()));
+                self.left.push(Problem::Client(format!(
+                    "{}: {step}: {error}",
+                    step.place()
+                )));
             }
         }
     }
@@ -308,22 +278,17 @@ impl<S: Site> Restorer<'_, S> {
     }
 
     async fn look_again(&mut self, name: &str) -> Result<Host> {
-        self.site
+        Ok(self
+            .site
             .look_at(name)
             .await?
-            .context("it is another machine now")
+            .context("it is another machine now")?)
     }
 
     async fn await_leader(&self) -> Result<Progress> {
         let Self { tools, job, .. } = *self;
-        match retry(tools.wait, |_| true, || progress(tools, job)).await {
-            Ok(progress) => Ok(progress),
-            Err(error) => bail!(
-                "the new cluster does not answer: {error}. See the node's log on {}. If the restored \
-                 policy shuts you out, restore with --policy. {}",
-                job.goal.host_of(job.first().id),
-                job.how_to_start_again()
-            ),
-        }
+        retry(tools.wait, |_| true, || progress(tools, job))
+            .await
+            .map_err(Problem::NewClusterSilent)
     }
 }

@@ -1,42 +1,66 @@
 //! Surveys, plans, asks and acts. The old disks are read again once their nodes have stopped.
 
-use super::act::Restorer;
-use super::facts::Facts;
-use super::folders::Folders;
-use super::go_back;
-use super::job::Job;
-use super::machines::Machines;
-use super::plan::{self, Plan};
-use super::site::Site;
-use super::step::{Action, Step};
-use super::survey::survey;
-use crate::run::Stop;
-use crate::tools::Tools;
+use crate::act::Restorer;
+use crate::facts::Facts;
+use crate::folders::Folders;
+use crate::go_back;
+use crate::job::Job;
+use crate::machines::Machines;
+use crate::plan::{self, Plan};
+use crate::problem::{Problem, Warning};
+use crate::site::{FirstNodeReport, Site};
+use crate::step::{Action, Step};
+use crate::survey::survey;
+use consigner_base::bail;
 use consigner_base::error::Error;
+use consigner_cluster::health::is_healthy;
 use consigner_directory::restore_record::{FINISHED, Record, STARTED, Stage, Told, write_file};
+use consigner_hosts::{StepResult, Tools, await_health};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 pub trait Operator {
     /// Shows a plan, and returns whether to carry it out.
     fn approves(&mut self, plan: &Plan<'_>) -> impl Future<Output = bool>;
     /// Announces a step, which is the `number`th of `total`.
     fn begins(&mut self, step: &Step, number: usize, total: usize);
-    /// Shows what `cluster restore` has printed.
-    fn reads(&mut self, report: &str);
+    fn has_restored(&mut self, report: &FirstNodeReport);
 }
 
 pub enum End {
     Restored,
     /// With the keys that only the disks of returned hosts have.
-    FinishedBefore(Vec<String>),
+    FinishedBefore(Vec<Warning>),
     /// The restore has finished before, but the hosts that have come back since need this.
-    Reopened(Vec<String>),
+    Reopened(Vec<Problem>, Vec<Warning>),
     /// With the commands that start the old nodes of a trial.
     WentBack(Vec<String>),
     /// The restore goes on once the operator has run these commands.
     ByHand(Vec<String>),
     /// The cluster is complete, but this is left.
-    InPart(Vec<String>),
+    InPart(Vec<Problem>),
+}
+
+/// Why a run has ended early.
+pub enum Stop {
+    NotApproved,
+    Usage(Problem),
+    /// Nothing was changed.
+    Refused(Vec<Problem>),
+    /// A repeated run goes on from there.
+    Interrupted(Vec<Problem>),
+    StepFailed {
+        step: Step,
+        problem: Problem,
+        /// Whether the floor is yet to be set.
+        may_go_back: bool,
+    },
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Interrupted(vec![error.into()])
+    }
 }
 
 /// A dry run writes nothing, and relies on the operator not to approve.
@@ -94,24 +118,21 @@ impl<'a, S: Site> Run<'a, S> {
                 .await;
             let facts = survey(&mut self.restorer.site, tools, job)
                 .await
-                .map_err(|it| self.refusal(&it))?;
+                .map_err(|error| self.refusal(vec![error.into()]))?;
             check_named_hosts(job, &facts)?;
             let Plan { left, warnings, .. } = plan::review(job, &facts);
-            if let Err(error) = absence {
-                return Err(Stop::Refused(
-                    [vec![error.to_string()], left].concat().join("\n"),
-                ));
+            if let Err(problem) = absence {
+                return Err(Stop::Refused([vec![problem], left].concat()));
             }
             if !self.restorer.is_dry {
                 Record::update(dir, |it| it.told.clone_from(&job.record.told))?;
             }
             if !left.is_empty() {
-                return Ok(End::Reopened([left, warnings].concat()));
+                return Ok(End::Reopened(left, warnings));
             }
-            tools
-                .order(&job.goal, "cluster status", &[])
+            check_health(tools, job, Duration::ZERO)
                 .await
-                .map_err(|it| self.refusal(&it))?;
+                .map_err(|error| self.refusal(vec![error.into()]))?;
             return Ok(End::FinishedBefore(warnings));
         }
 
@@ -127,8 +148,7 @@ impl<'a, S: Site> Run<'a, S> {
             return Ok(End::ByHand(by_hand));
         }
 
-        let status = format!("cluster status --wait {}s", tools.wait.as_secs());
-        tools.order(&job.goal, &status, &[]).await?;
+        check_health(tools, job, tools.wait).await?;
         Record::update(dir, |it| it.stage = Stage::Complete)?;
         if !left.is_empty() {
             return Ok(End::InPart(left));
@@ -144,15 +164,15 @@ impl<'a, S: Site> Run<'a, S> {
         loop {
             let mut facts = survey(&mut self.restorer.site, tools, job)
                 .await
-                .map_err(|it| self.refusal(&it))?;
+                .map_err(|error| self.refusal(vec![error.into()]))?;
             facts.deleted.clone_from(&deleted);
             check_named_hosts(job, &facts)?;
             let plan = if job.goes_back {
-                go_back::plan(job, &facts)
+                go_back::plan(job, &facts).map_err(|problem| vec![problem])
             } else {
                 plan::plan(job, &facts)
             };
-            let mut plan = plan.map_err(|it| self.refuse(&it, &facts))?;
+            let mut plan = plan.map_err(|problems| self.refuse(problems, &facts))?;
             self.remember(&facts, &plan)?;
             if facts.has_started {
                 deleted.clone_from(&plan.deleted);
@@ -162,7 +182,7 @@ impl<'a, S: Site> Run<'a, S> {
                 self.restorer
                     .check_are_absent(&plan.deleted)
                     .await
-                    .map_err(|it| self.refuse(&it, &facts))?;
+                    .map_err(|problem| self.refuse(vec![problem], &facts))?;
             }
 
             let is_approved =
@@ -228,22 +248,19 @@ impl<'a, S: Site> Run<'a, S> {
 
             self.restorer.site.check_locks()?;
             operator.begins(step, self.done.len() + 1, total);
-            if let Err(error) = self.restorer.take(step, plan, facts).await {
-                let is_before_floor = plan
+            if let Err(problem) = self.restorer.take(step, plan, facts).await {
+                let may_go_back = plan
                     .steps
                     .iter()
                     .any(|it| it.action == Action::Resume && it != step && !self.done.contains(it));
-                let way_back = if is_before_floor {
-                    "\nUntil the floor is set, --go-back brings the old nodes back"
-                } else {
-                    ""
-                };
-                return Err(Stop::Failed(format!(
-                    "stopped at this step for {step}\n{error}{way_back}"
-                )));
+                return Err(Stop::StepFailed {
+                    step: step.clone(),
+                    problem,
+                    may_go_back,
+                });
             }
             if let Some(report) = self.restorer.report.take() {
-                operator.reads(&report);
+                operator.has_restored(&report);
             }
             self.done.push(step.clone());
         }
@@ -278,23 +295,31 @@ impl<'a, S: Site> Run<'a, S> {
     }
 
     /// A refusal once the hosts have been looked at.
-    fn refuse(&self, error: &Error, facts: &Facts) -> Stop {
+    fn refuse(&self, mut problems: Vec<Problem>, facts: &Facts) -> Stop {
         let seen = plan::despite_refusal(self.restorer.job, facts);
         let unsaved = self.remember(facts, &seen).err();
 
-        let mut lines = vec![error.to_string()];
-        lines.extend(seen.left);
-        lines.extend(unsaved.map(|it| it.to_string()));
-        self.refusal(&Error::new(lines.join("\n")))
+        problems.extend(seen.left);
+        problems.extend(unsaved.map(Problem::Failed));
+        self.refusal(problems)
     }
 
-    fn refusal(&self, error: &Error) -> Stop {
+    const fn refusal(&self, problems: Vec<Problem>) -> Stop {
         if self.done.is_empty() {
-            Stop::Refused(error.to_string())
+            Stop::Refused(problems)
         } else {
-            Stop::Failed(error.to_string())
+            Stop::Interrupted(problems)
         }
     }
+}
+
+async fn check_health(tools: &Tools, job: &Job, wait: Duration) -> Result<(), Error> {
+    let status = await_health(&job.goal, wait).await?;
+    tools.console.show(StepResult::Status(&status));
+    if !is_healthy(&status) {
+        bail!("`consigner cluster status` has failed for the reason above");
+    }
+    Ok(())
 }
 
 /// A mistyped `--ignore-disk` would leave the real host's disk among the sources.
@@ -306,10 +331,9 @@ fn check_named_hosts(job: &Job, facts: &Facts) -> Result<(), Stop> {
         .ignored_disks
         .difference(&job.told_before.ignored_disks);
     if ignored.any(|it| !hosts.contains(&it.as_str())) {
-        return Err(Stop::Usage(format!(
-            "--ignore-disk takes one of these hosts: {}",
-            hosts.join(" ")
-        )));
+        return Err(Stop::Usage(Problem::UnknownIgnoredHost {
+            hosts: facts.hosts.keys().cloned().collect(),
+        }));
     }
 
     let members = facts.members(job);
@@ -325,9 +349,7 @@ fn check_named_hosts(job: &Job, facts: &Facts) -> Result<(), Stop> {
         .iter()
         .find(|it| !is_known(it) || (job.node_on(it).is_some() && !job.goes_back))
     {
-        Some(name) => Err(Stop::Usage(format!(
-            "--switched-off {name}: name only hosts that the old cluster had, and the new one has not"
-        ))),
+        Some(name) => Err(Stop::Usage(Problem::UnknownSwitchedOffHost(name.clone()))),
         None => Ok(()),
     }
 }

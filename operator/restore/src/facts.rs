@@ -1,6 +1,6 @@
 //! What the old and the new hosts have.
 
-use super::job::Job;
+use crate::job::Job;
 use consigner_base::error::Result;
 use consigner_base::host;
 use consigner_raft::restore::Source;
@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use zeroize::Zeroizing;
 
 /// The content of files, by their paths within some folder.
-pub(super) type Files = BTreeMap<String, Zeroizing<Vec<u8>>>;
+pub(crate) type Files = BTreeMap<String, Zeroizing<Vec<u8>>>;
 
 #[derive(Default)]
-pub(super) struct Facts {
+pub(crate) struct Facts {
     /// Each machine once, under the first of its names. An error says why nothing is known.
     pub hosts: BTreeMap<String, Result<Host>>,
     /// Those of them that answer, but could not be looked at, as when the login or `sudo` is refused.
@@ -35,14 +35,14 @@ pub(super) struct Facts {
 }
 
 /// What a sidecar was last given.
-pub(super) struct Sidecar {
+pub(crate) struct Sidecar {
     pub cluster: ClusterId,
     /// The peer addresses of its endpoints.
     nodes: Vec<String>,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Host {
+pub(crate) struct Host {
     pub has_program: bool,
     /// The version of its program, if that is not this one's.
     pub other_version: Option<String>,
@@ -58,7 +58,7 @@ pub(super) struct Host {
 
 /// The files of one node.
 #[derive(Clone, Default)]
-pub(super) struct Folder {
+pub(crate) struct Folder {
     pub path: String,
     /// The node that its configuration names.
     pub node: Option<NodeName>,
@@ -70,14 +70,14 @@ pub(super) struct Folder {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct NodeName {
+pub(crate) struct NodeName {
     pub cluster: ClusterId,
     pub id: u64,
 }
 
 /// A data directory in which a node has voted or stored entries.
 #[derive(Clone)]
-pub(super) struct Disk {
+pub(crate) struct Disk {
     pub path: String,
     pub owner: NodeName,
     /// `None` unless it has been read.
@@ -88,7 +88,7 @@ pub(super) struct Disk {
 
 /// How far the new cluster has come.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
     pub is_resumed: bool,

@@ -1,55 +1,55 @@
 //! Turns the job and the facts into steps, or into a refusal. Nothing here does any I/O.
 
-use super::facts::{Disk, Facts, Host};
-use super::job::{Backup, Job};
-use super::step::{Action, RESUME, Step};
-use consigner_base::error::{Error, Result};
-use consigner_base::output::shell_path;
-use consigner_base::{bail, host};
+use crate::backup::Backup;
+use crate::facts::{Disk, Facts, Host};
+use crate::job::Job;
+use crate::problem::{Origin, Problem, Result, Trace, Warning};
+use crate::step::{Action, Step};
+use consigner_base::error::Error;
+use consigner_base::host;
 use consigner_directory::goal::Protection;
 use consigner_directory::restore_record::{Stage, Told};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, State};
+use consigner_safety::restore::sources::{HeededDeletions, Recency, Sight, choose, may_use_backup};
 use consigner_safety::restore::{
     Clearance, has_majority, may_have_quorum, may_restore, may_resume_beside_lost_node,
 };
 use consigner_storage::backup::Superseded;
 use std::collections::{BTreeMap, BTreeSet};
 
-const NEEDS_NO_RESTORE: &str = "Unless its disks went back in time, it needs no restore: replace the \
-    other hosts instead (docs/runbooks/members.md#replace-a-host)";
-
 #[derive(Default)]
 pub struct Plan<'a> {
     pub steps: Vec<Step>,
     /// What the operator must know before agreeing.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     /// What only the operator can settle. It does not hold up the steps.
-    pub left: Vec<String>,
+    pub left: Vec<Problem>,
     /// Why the restore stops before the resume, and leaves that to the operator.
-    pub reason_to_wait: Option<String>,
+    pub reason_to_wait: Option<Problem>,
     /// Why no step may be taken, whatever the operator answers. A dry run still shows the plan.
-    pub missing_order: Option<String>,
+    pub missing_permission: Option<Problem>,
     /// What the first node gets, unless it is restored already.
     pub content: Option<Combined>,
     /// The keys that the new cluster must not have.
     pub deleted: BTreeSet<PublicKey>,
     /// The keys that going back lets sign again.
     pub restarted: BTreeSet<PublicKey>,
-    pub(super) backup: Option<&'a Backup>,
-    pub(super) disks: Vec<&'a Disk>,
+    pub(crate) backup: Option<&'a Backup>,
+    pub(crate) disks: Vec<&'a Disk>,
 }
 
-pub(super) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>> {
+pub(crate) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>, Vec<Problem>> {
     let mut planner = Planner::new(job, facts);
-    planner.check_for_rivals()?;
+    planner.check_for_rivals().map_err(|rival| vec![rival])?;
     planner.clear_hosts()?;
-    if planner.has_new_node(job.first().id) {
-        planner.go_on()?;
+    let first_node = if planner.has_new_node(job.first().id) {
+        planner.go_on()
     } else {
-        planner.restore_first_node()?;
-    }
+        planner.restore_first_node()
+    };
+    first_node.map_err(|problem| vec![problem])?;
     planner.complete_cluster();
     planner.spare_running_cluster();
     Ok(planner.plan)
@@ -57,7 +57,7 @@ pub(super) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>> {
 
 /// What a refused run must still say and remember, because the new cluster may sign already, and a host
 /// that has come back may be off again at the next attempt. It has no steps.
-pub(super) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
+pub(crate) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
     let mut planner = Planner::new(job, facts);
     if !facts.has_started || job.goes_back {
         return planner.plan;
@@ -68,21 +68,17 @@ pub(super) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
         planner.learn_deletions();
     }
     for key in &planner.plan.deleted - &job.record.told.deleted {
-        planner.plan.left.push(format!(
-            "A disk or the backup records the deletion of {key}, so it counts as deleted. If it was imported \
-             again since, leave out that source, and add --forget deleted, and --deleted with the other \
-             deleted keys"
-        ));
+        planner.plan.left.push(Problem::DeletionLearnt(key));
     }
     planner.compare_with_late_sources();
     planner.plan
 }
 
 /// What the hosts that have come back since a finished restore have to add. It has no steps.
-pub(super) fn review<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
+pub(crate) fn review<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
     let mut planner = Planner::new(job, facts);
     if let Err(rival) = planner.check_for_rivals() {
-        planner.plan.left.push(rival.to_string());
+        planner.plan.left.push(rival);
     }
     planner.name_running_nodes();
     planner.compare_with_late_sources();
@@ -125,11 +121,7 @@ impl<'a> Planner<'a> {
         let mut traces = Vec::new();
         for (name, host) in facts.reached() {
             if let Clearance::Rival(cluster) = self.clearance(host) {
-                traces.push((
-                    format!("{name} runs, or was stopped for,"),
-                    cluster,
-                    ". If it has other keys, stop its node".to_owned(),
-                ));
+                traces.push((cluster, Trace::Node(name.clone())));
             }
             if let Some(disk) = host
                 .installed
@@ -137,45 +129,28 @@ impl<'a> Planner<'a> {
                 .as_ref()
                 .filter(|_| !job.record.told.ignored_disks.contains(name))
             {
-                traces.push((
-                    format!("{name} has data of"),
-                    disk.owner.cluster,
-                    format!(". If it has other keys, add --ignore-disk {name}"),
-                ));
+                traces.push((disk.owner.cluster, Trace::Disk(name.clone())));
             }
         }
         for (name, sidecar) in &facts.sidecars {
-            traces.push((
-                format!("the sidecar on {name} belongs to"),
-                sidecar.cluster,
-                String::new(),
-            ));
+            traces.push((sidecar.cluster, Trace::Sidecar(name.clone())));
         }
         if let Some(backup) = &job.backup {
-            traces.push((
-                "the backup is of".to_owned(),
-                backup.source.identity.cluster_id,
-                String::new(),
-            ));
+            traces.push((backup.source.identity.cluster_id, Trace::Backup));
         }
 
         let replaced = job.replaced();
         match traces
-            .iter()
-            .find(|(_, id, _)| *id != job.cluster && !replaced.contains(id))
+            .into_iter()
+            .find(|(cluster, _)| *cluster != job.cluster && !replaced.contains(cluster))
         {
             None => Ok(()),
-            Some((trace, cluster, otherwise)) => bail!(
-                "{trace} cluster {cluster}, which this directory does not know. Somebody may have \
-                 restored these keys already: with that restore's directory, go on, use --go-back, or run \
-                 `consigner init restore`.\nIf that directory is lost, stop all nodes of that cluster, and add \
-                 --former-cluster {cluster}, with --deleted for the keys that it left out{otherwise}"
-            ),
+            Some((cluster, trace)) => Err(Problem::UnknownCluster { cluster, trace }),
         }
     }
 
     /// Names all hosts that are in the way, so that one more run is enough.
-    fn clear_hosts(&mut self) -> Result<()> {
+    fn clear_hosts(&mut self) -> Result<(), Vec<Problem>> {
         let Self { job, facts, .. } = *self;
         let mut problems = Vec::new();
         for node in &job.goal.nodes {
@@ -198,49 +173,46 @@ impl<'a> Planner<'a> {
             trusted.find_map(|(name, it)| Some((name, it.newer_file.as_ref()?)))
             && !job.orders.overwrite
         {
-            problems.push(Error::new(format!(
-                "this directory is outdated: {name} has a newer {file}. Restore from the newest copy. If \
-                 that is lost, make its changes again in this one, above all its revocations and master \
-                 keys, or add --overwrite"
-)));
+            problems.push(Problem::OutdatedDirectory {
+                host: name.clone(),
+                file: file.clone(),
+            });
         }
         if problems.is_empty() {
             return Ok(());
         }
-        bail!(
-            "{}",
-            Vec::from_iter(problems.iter().map(Error::to_string)).join("\n")
-        )
+        Err(problems)
     }
 
     fn prepare_host(&mut self, id: u64) -> Result<()> {
         let name = self.job.goal.host_of(id);
-        let other_hosts = format!(
-            "{}, with --host for other hosts",
-            self.job.how_to_start_again()
-        );
         let host = match self.facts.hosts.get(name) {
             Some(Ok(host)) => host,
             Some(Err(error)) => {
-                bail!("node {id} cannot be installed on {name}: {error}. {other_hosts}")
+                return Err(Problem::NewHostUnreachable {
+                    node: id,
+                    host: name.to_owned(),
+                    error: error.clone(),
+                });
             }
-            None => bail!("{name} is the machine of another node too. {other_hosts}"),
+            None => return Err(Problem::HostOfTwoNodes(name.to_owned())),
         };
 
         if self.clearance(host) == Clearance::Restored {
             if host.installed.node.is_some_and(|it| it.id != id) {
-                bail!(
-                    "{name} has another node of the new cluster. To replace that, run `consigner apply --only joins`"
-                );
+                return Err(Problem::HostHasAnotherNewNode(name.to_owned()));
             }
             return Ok(());
         }
         if let Some(version) = &host.other_version {
-            self.plan.warnings.push(format!("{name} has Consigner {version}. Up to 0.4.0, a node does not look for old nodes that return"));
+            self.plan.warnings.push(Warning::OtherVersion {
+                host: name.to_owned(),
+                version: version.clone(),
+            });
         }
         if !host.has_program {
             if self.job.orders.package.is_none() {
-                bail!("Consigner is not installed on {name}: add --package FILE");
+                return Err(Problem::NeedsPackage(name.to_owned()));
             }
             self.plan.steps.push(Step::on(name, Action::Package(id)));
         }
@@ -248,7 +220,7 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    fn clear_former_host(&mut self, name: &str, host: &Result<Host>) -> Result<()> {
+    fn clear_former_host(&mut self, name: &str, host: &Result<Host, Error>) -> Result<()> {
         let clearance = host.as_ref().map(|it| self.clearance(it));
         if self.job.switched_off.contains(name) {
             let answers = self
@@ -259,12 +231,10 @@ impl<'a> Planner<'a> {
             let runs =
                 clearance == Ok(Clearance::SetAside) && host.as_ref().is_ok_and(|it| it.is_running);
             if answers || runs {
-                bail!(
-                    "{name} is not switched off: a node runs there. Stop it, or leave out --switched-off {name}"
-                );
+                return Err(Problem::SwitchedOffHostRuns(name.to_owned()));
             }
             if self.skips_disk(name, host) {
-                bail!("{}", not_switched_off(name));
+                return Err(Problem::SwitchedOffHostAnswers(name.to_owned()));
             }
             // Its node may only be slow to start.
             if clearance == Ok(Clearance::SetAside) {
@@ -273,34 +243,35 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
 
-        let reason = match clearance {
+        let error = match clearance {
             Ok(Clearance::Restored) => return Ok(()),
             Ok(Clearance::SetAside) => {
                 self.plan.steps.push(Step::on(name, Action::SetAside));
                 return Ok(());
             }
-            Ok(Clearance::NotFound | Clearance::Rival(_)) => "none is found there".to_owned(),
-            Err(error) => error.to_string(),
+            Ok(Clearance::NotFound | Clearance::Rival(_)) => None,
+            Err(error) => Some(error.clone()),
         };
-        bail!(
-            "{name} has had a node of the old cluster, which cannot be stopped: {reason}. Otherwise make \
-             sure that it never runs again, also in a container, revoke its access to KMS or Vault, \
-             and add --switched-off {name}"
-        )
+        Err(Problem::OldNodeNotStopped {
+            host: name.to_owned(),
+            error,
+        })
     }
 
     /// Whether `--switched-off` alone keeps the restore from an old disk on a host that answers.
-    fn skips_disk(&self, name: &str, host: &Result<Host>) -> bool {
+    fn skips_disk(&self, name: &str, host: &Result<Host, Error>) -> bool {
         let job = self.job;
-        let may_have_disk = match host {
-            Ok(host) => {
-                let mut disks = host.disks();
-                self.clearance(host) == Clearance::SetAside
-                    && disks.any(|it| job.replaced().contains(&it.owner.cluster))
-            }
-            Err(_) => self.facts.on_but_unread.contains(name),
+        let sight = match host {
+            Ok(host) => Sight::Seen {
+                clearance: self.clearance(host),
+                has_old_disk: host
+                    .disks()
+                    .any(|disk| job.replaced().contains(&disk.owner.cluster)),
+            },
+            Err(_) if self.facts.on_but_unread.contains(name) => Sight::Unreadable,
+            Err(_) => Sight::Silent,
         };
-        may_have_disk && !job.record.told.ignored_disks.contains(name)
+        sight.skips_disk(job.record.told.ignored_disks.contains(name))
     }
 
     fn restore_first_node(&mut self) -> Result<()> {
@@ -313,11 +284,7 @@ impl<'a> Planner<'a> {
         if job.first().joins
             || !may_restore(job.cluster, job.record.stage >= Stage::Resumed, in_use)
         {
-            bail!(
-                "this cluster has been restored before, and its first node is gone. If it still has a \
-                 quorum, replace that host with its newest directory. {}",
-                job.how_to_start_again()
-            );
+            return Err(Problem::RestoredBefore);
         }
 
         let (cluster, mut content) = self.choose_sources()?;
@@ -343,7 +310,7 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Takes the cluster that has run last. If that was restored, it has what it was restored from.
+    /// Reads what [`choose`] takes, and the deletions of all other sources.
     fn choose_sources(&mut self) -> Result<(ClusterId, Combined)> {
         let Self { job, facts, .. } = *self;
         let mut disks = Vec::new();
@@ -352,10 +319,11 @@ impl<'a> Planner<'a> {
                 match &disk.content {
                     // The copy of a disk in use may be torn. It is read again once its node has stopped.
                     Some(Err(error)) if !host.is_running => {
-                        bail!(
-                            "{} on {name} cannot be used: {error}. To leave it out, add --ignore-disk {name}",
-                            disk.path
-                        )
+                        return Err(Problem::UnusableDisk {
+                            host: name.clone(),
+                            path: disk.path.clone(),
+                            error: error.clone(),
+                        });
                     }
                     Some(Ok(_)) => disks.push(disk),
                     Some(Err(_)) | None => {}
@@ -363,13 +331,13 @@ impl<'a> Planner<'a> {
             }
         }
 
-        // The nodes of a cluster that was replaced before may have come back and run on.
         let is_current = |source: &Source| job.is_current(source.identity.cluster_id);
-        let Some(newest) = facts
-            .sources(job)
-            .max_by_key(|it| (is_current(it), it.restored.newest_ms))
-        else {
-            bail!("no host has an old node's data: add --backup FILE --passphrase-file FILE");
+        let recency = |source: &&Source| Recency {
+            is_current: is_current(source),
+            newest_ms: source.restored.newest_ms,
+        };
+        let Some(newest) = choose(facts.sources(job), recency) else {
+            return Err(Problem::NoSource);
         };
         let cluster = newest.identity.cluster_id;
         disks.retain(|it| it.owner.cluster == cluster);
@@ -377,20 +345,19 @@ impl<'a> Planner<'a> {
             .backup
             .as_ref()
             .filter(|it| it.source.identity.cluster_id == cluster);
-        if let Some(backup) = job.backup.as_ref().filter(|_| self.plan.backup.is_none())
-            && !job
-                .record
+        let was_restored_from = |backup: &Backup| {
+            job.record
                 .earlier
                 .iter()
-                .any(|it| it.backup.as_ref() == Some(&backup.checksum))
+                .any(|earlier| earlier.backup.as_ref() == Some(&backup.checksum))
+        };
+        if let Some(backup) = &job.backup
+            && !may_use_backup(self.plan.backup.is_some(), was_restored_from(backup))
         {
-            bail!(
-                "the backup is not of cluster {cluster}, as {} is. If that cluster was restored from this \
-                 very backup, leave out the backup. Otherwise each may lack the other's deletions: name \
-                 every deleted key with --deleted, and leave out either the backup or, with \
-                 --ignore-disk, the disks",
-                newest.name
-            );
+            return Err(Problem::BackupOfAnotherCluster {
+                cluster,
+                source: newest.name.clone(),
+            });
         }
 
         let sources = disks.iter().filter_map(|it| it.source());
@@ -409,10 +376,10 @@ impl<'a> Planner<'a> {
             .sources(job)
             .filter(|it| it.identity.cluster_id != cluster)
         {
-            self.plan.warnings.push(format!(
-                "Only deletions are taken from {}, because cluster {cluster} has run later",
-                source.name
-            ));
+            self.plan.warnings.push(Warning::OnlyDeletionsTaken {
+                source: source.name.clone(),
+                cluster,
+            });
             let keys = source.state.keys().map(|it| it.public_key);
             let has_left =
                 |key: &PublicKey| content.state.deletions(key) > source.state.deletions(key);
@@ -422,7 +389,7 @@ impl<'a> Planner<'a> {
                 .extend(deleted_since(&source.state, &content.state));
         }
         for key in &absent - &job.record.told.deleted {
-            self.plan.warnings.push(format!("That cluster lacks {key}. If it belongs here, import it afterwards, or first use --go-back"));
+            self.plan.warnings.push(Warning::ChosenClusterLacks(key));
         }
         self.plan.disks = disks;
         Ok((cluster, content))
@@ -434,9 +401,7 @@ impl<'a> Planner<'a> {
             && has_majority(&content.members(), &content.disks)
             && content.superseded.is_none()
         {
-            self.plan.warnings.push(format!(
-                "The old cluster still has the disks for a quorum. {NEEDS_NO_RESTORE}"
-            ));
+            self.plan.warnings.push(Warning::DisksForQuorum);
         }
     }
 
@@ -460,22 +425,15 @@ impl<'a> Planner<'a> {
             return;
         };
 
-        self.plan.warnings.push(format!(
-            "The old cluster still has a quorum, as far as its hosts show. {NEEDS_NO_RESTORE}"
-        ));
+        self.plan.warnings.push(Warning::RunningQuorum);
         // The restore of a trial stops no node.
         if !job.replaces_running && !job.is_trial {
-            self.plan.missing_order = Some(format!(
-                "The old cluster runs on {hosts}, and this restore would stop it for good. To rehearse, \
-                 use --dry-run and `consigner cluster backup verify` \
-                 (docs/runbooks/restore.md#rehearse). If that cluster must really end, add \
-                 --replace-running-cluster"
-            ));
+            self.plan.missing_permission = Some(Problem::OldClusterRuns(hosts));
         }
     }
 
     /// Where a cluster runs, if it may be signing. The hosts tell that, because a firewall may hide its API.
-    fn hosts_of_quorum(&self, cluster: ClusterId) -> Option<String> {
+    fn hosts_of_quorum(&self, cluster: ClusterId) -> Option<Vec<String>> {
         let Self { job, facts, .. } = *self;
         let sources = facts.sources(job);
         let newest = sources
@@ -505,23 +463,20 @@ impl<'a> Planner<'a> {
             &members.map(|member| member.node).collect(),
             &running.keys().copied().collect(),
         )
-        .then(|| running.into_values().collect::<Vec<_>>().join(", "))
+        .then(|| running.into_values().map(str::to_owned).collect())
     }
 
     /// The first node has started, so its sources are fixed.
     fn go_on(&mut self) -> Result<()> {
         let job = self.job;
-        let start_again = job.how_to_start_again();
         if !self.facts.has_started {
-            bail!(
-                "another copy of this directory has restored the cluster, so use that one. {start_again}"
-            );
+            return Err(Problem::RestoredByAnotherCopy);
         }
         if self
             .host_of(job.first().id)
             .is_some_and(|it| it.installed.disk.is_none())
         {
-            bail!("the first node of the new cluster has lost its data. {start_again}");
+            return Err(Problem::FirstNodeLostData);
         }
 
         let sources = |it: &Told| (it.policy.clone(), it.interchanges.clone(), it.archive);
@@ -529,9 +484,7 @@ impl<'a> Planner<'a> {
             || job.record.told.ignored_disks != job.unused_ignored_disks()
             || job.unused_backup().is_some()
         {
-            bail!(
-                "The first node is already restored, and these options cannot change: leave out the new ones. {start_again}"
-            );
+            return Err(Problem::SourcesAreFixed);
         }
 
         self.learn_deletions();
@@ -544,14 +497,16 @@ impl<'a> Planner<'a> {
     fn learn_deletions(&mut self) {
         let job = self.job;
         let is_resumed = self.facts.progress.as_ref().is_some_and(|it| it.is_resumed);
-        if !is_resumed && let Ok((cluster, content)) = self.choose_sources() {
+        let heeded = HeededDeletions::at(is_resumed, job.is_yet_to_repair());
+        if heeded.of_chosen_sources
+            && let Ok((cluster, content)) = self.choose_sources()
+        {
             self.warn_of_quorum(cluster, &content);
             self.plan
                 .deleted
                 .extend(deleted_since(&content.state, &State::default()));
         }
-        // With threshold keys, it is the repair that starts a key.
-        if job.is_yet_to_repair() {
+        if heeded.of_late_sources {
             let sources = late_sources(job, self.facts);
             let deleted = sources.flat_map(|it| deleted_since(it.state, &State::default()));
             self.plan.deleted.extend(deleted);
@@ -563,26 +518,21 @@ impl<'a> Planner<'a> {
             return;
         };
 
-        for source in late_sources(self.job, self.facts) {
-            let LateSource {
-                name,
-                state,
-                how_to_ignore,
-            } = source;
+        for LateSource { origin, state } in late_sources(self.job, self.facts) {
             let deleted = BTreeSet::from_iter(deleted_since(state, &State::default()));
             for key in &(&deleted & keys) - &self.plan.deleted {
-                self.plan.left.push(format!(
-                    "The new cluster signs with {key}, but {name} records its deletion. Run \
-                     `consigner keys delete` for it now. If you have imported it again since, {how_to_ignore}"
-                ));
+                self.plan.left.push(Problem::SignsWithDeletedKey {
+                    key,
+                    origin: origin.clone(),
+                });
             }
 
             let held = BTreeSet::from_iter(state.keys().map(|it| it.public_key));
             for key in &(&held - keys) - &self.plan.deleted {
-                self.plan.warnings.push(format!(
-                    "The new cluster lacks {key}, which {name} has. If it belongs here and has no other \
-                     signer, import it"
-                ));
+                self.plan.warnings.push(Warning::NewClusterLacks {
+                    key,
+                    origin: origin.clone(),
+                });
             }
         }
     }
@@ -599,10 +549,7 @@ impl<'a> Planner<'a> {
             .chain(answering)
             .filter(|(_, it)| replaced.contains(it));
         for name in BTreeSet::from_iter(old.map(|(name, _)| name)) {
-            self.plan.left.push(format!(
-                "A node of the old cluster runs on {name}, and two clusters get the keys slashed. Run \
-                 `systemctl disable --now consigner` there now"
-            ));
+            self.plan.left.push(Problem::OldNodeRuns(name.clone()));
         }
     }
 
@@ -614,11 +561,14 @@ impl<'a> Planner<'a> {
                 continue;
             };
             if !job.switched_off.contains(name) {
+                self.plan.left.push(Problem::SilentHostNotCompared {
+                    host: name.clone(),
+                    error: error.clone(),
+                });
+            } else if self.skips_disk(name, host) {
                 self.plan
                     .left
-                    .push(not_compared(name, error, "--switched-off"));
-            } else if self.skips_disk(name, host) {
-                self.plan.left.push(not_switched_off(name));
+                    .push(Problem::SwitchedOffHostAnswers(name.clone()));
             }
         }
         self.name_unreadable_disks();
@@ -628,14 +578,12 @@ impl<'a> Planner<'a> {
             job.switched_off.contains(*it) && !job.record.told.ignored_disks.contains(*it)
         });
         for name in BTreeSet::from_iter(skipped) {
-            self.plan.left.push(not_switched_off(name));
+            self.plan
+                .left
+                .push(Problem::SwitchedOffHostAnswers(name.clone()));
         }
         if facts.keys.is_none() && former_disks(job, facts).any(|(.., it)| it.source().is_some()) {
-            self.plan.left.push(format!(
-                "No disk was compared, because node {} of the new cluster does not list its keys. Repeat this \
-                 command once it does",
-                job.first().id
-            ));
+            self.plan.left.push(Problem::KeysNotListed);
         }
     }
 
@@ -643,9 +591,10 @@ impl<'a> Planner<'a> {
     fn name_unreadable_disks(&mut self) {
         for (name, host, disk) in former_disks(self.job, self.facts) {
             if let Some(Err(error)) = disk.content.as_ref().filter(|_| !host.is_running) {
-                self.plan
-                    .left
-                    .push(not_compared(name, error, "--ignore-disk"));
+                self.plan.left.push(Problem::DamagedDiskNotCompared {
+                    host: name.clone(),
+                    error: error.clone(),
+                });
             }
         }
     }
@@ -655,7 +604,7 @@ impl<'a> Planner<'a> {
         let progress = self.facts.progress.clone().unwrap_or_default();
         let ids = Vec::from_iter(job.goal.nodes.iter().map(|it| it.id));
 
-        let mut orders = Vec::new();
+        let mut actions = Vec::new();
         for id in ids {
             let is_first = id == job.first().id;
             let runs = self.has_new_node(id) && self.host_of(id).is_some_and(|it| it.is_running);
@@ -664,20 +613,23 @@ impl<'a> Planner<'a> {
                     .steps
                     .push(Step::on(job.goal.host_of(id), Action::Start(id)));
             }
-            orders.extend((!is_first && !progress.voters.contains(&id)).then_some(Action::Add(id)));
+            actions
+                .extend((!is_first && !progress.voters.contains(&id)).then_some(Action::Add(id)));
         }
-        if !orders.is_empty() {
-            orders.push(Action::Promote);
+        if !actions.is_empty() {
+            actions.push(Action::Promote);
         }
         if !progress.is_resumed {
-            orders.push(Action::Resume);
+            actions.push(Action::Resume);
             self.plan.reason_to_wait = self.reason_to_wait();
         }
         let deletes = job.is_yet_to_repair() && !self.plan.deleted.is_empty();
-        orders.extend(deletes.then_some(Action::Delete));
-        orders.extend((!job.is_trial).then_some(Action::Clients));
-        orders.extend(job.has_shares.then_some(Action::Repair));
-        self.plan.steps.extend(orders.into_iter().map(Step::order));
+        actions.extend(deletes.then_some(Action::Delete));
+        actions.extend((!job.is_trial).then_some(Action::Clients));
+        actions.extend(job.has_shares.then_some(Action::Repair));
+        self.plan
+            .steps
+            .extend(actions.into_iter().map(Step::on_cluster));
     }
 
     /// Whether the newest source of an old cluster shows doppelganger protection.
@@ -689,7 +641,7 @@ impl<'a> Planner<'a> {
         newest.is_some_and(|source| source.state.is_protected())
     }
 
-    fn reason_to_wait(&self) -> Option<String> {
+    fn reason_to_wait(&self) -> Option<Problem> {
         let job = self.job;
         let nodes = || job.goal.nodes.iter();
         let is_protected = job.goal.protection == Protection::On
@@ -716,30 +668,21 @@ impl<'a> Planner<'a> {
             .into_iter()
             .map(|member| member.peer_addr)
             .collect();
-        Some(format!(
-            "The old nodes at {} could not be stopped, and one of the two clusters lacks doppelganger \
-             protection, so both may sign if those nodes come back. Once they are erased, or are sure to \
-             stay off, run `consigner {RESUME} --dir {}`, and then repeat this command \
-             (docs/concepts/threats.md#what-can-still-sign-twice)",
-            addresses.join(", "),
-            shell_path(&job.goal.dir)
-        ))
+        Some(Problem::UnprotectedFromLostNodes(addresses))
     }
 }
 
 /// A disk or backup of an old cluster that has turned up since the first node was restored.
 struct LateSource<'a> {
-    name: String,
+    origin: Origin,
     state: &'a State,
-    how_to_ignore: String,
 }
 
 fn late_sources<'a>(job: &'a Job, facts: &'a Facts) -> impl Iterator<Item = LateSource<'a>> {
     let disks = former_disks(job, facts).filter_map(|(host, _, disk)| {
         Some(LateSource {
-            name: format!("the disk on {host}"),
+            origin: Origin::Disk(host.clone()),
             state: &disk.source()?.state,
-            how_to_ignore: format!("add --ignore-disk {host}"),
         })
     });
     // The run refuses such a backup, but it may be the newer one.
@@ -747,9 +690,8 @@ fn late_sources<'a>(job: &'a Job, facts: &'a Facts) -> impl Iterator<Item = Late
         .unused_backup()
         .filter(|it| job.replaced().contains(&it.source.identity.cluster_id));
     disks.chain(backup.map(|it| LateSource {
-        name: "this backup".to_owned(),
+        origin: Origin::Backup,
         state: &it.source.state,
-        how_to_ignore: "leave out this backup".to_owned(),
     }))
 }
 
@@ -771,15 +713,4 @@ fn former_disks<'a>(
         let old = disks.filter(|it| job.replaced().contains(&it.owner.cluster));
         old.map(move |disk| (name, host, disk))
     })
-}
-
-fn not_compared(name: &str, error: &Error, flag: &str) -> String {
-    format!("The disk on {name} was not compared: {error}. If it is lost, add {flag} {name}")
-}
-
-fn not_switched_off(name: &str) -> String {
-    format!(
-        "{name} is not switched off: it answers, and its disk may record deleted keys. Leave out \
-         --switched-off {name}, or add --ignore-disk {name} if that disk must not be used"
-    )
 }

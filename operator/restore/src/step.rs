@@ -2,16 +2,14 @@
 
 use std::fmt;
 
-pub(super) const RESUME: &str = "cluster resume --at-epoch now";
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    pub(super) place: String,
-    pub(super) action: Action,
+    pub(crate) place: String,
+    pub(crate) action: Action,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Action {
+pub(crate) enum Action {
     Package(u64),
     SetAside,
     Restore(u64),
@@ -28,14 +26,14 @@ pub(super) enum Action {
 }
 
 impl Step {
-    pub(super) fn on(host: &str, action: Action) -> Self {
+    pub(crate) fn on(host: &str, action: Action) -> Self {
         Self {
             place: host.to_owned(),
             action,
         }
     }
 
-    pub(super) fn order(action: Action) -> Self {
+    pub(crate) fn on_cluster(action: Action) -> Self {
         Self::on("the new cluster", action)
     }
 }

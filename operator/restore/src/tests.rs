@@ -1,14 +1,14 @@
 //! The plans for a restore onto the host `a` of a cluster that had `a`, `b` and `c`.
 
-use super::facts::{Disk, Facts, Folder, Host, NodeName, Progress, Sidecar};
-use super::job::Backup;
-use super::step::{Action, Step};
-use super::{Job, go_back, plan};
-use crate::options::Orders;
+use crate::backup::Backup;
+use crate::facts::{Disk, Facts, Folder, Host, NodeName, Progress, Sidecar};
+use crate::step::{Action, Step};
+use crate::{Job, Origin, Problem, Warning, go_back, plan};
 use consigner_base::error::Error;
 use consigner_directory::formation::Formation;
 use consigner_directory::goal::{Goal, Node, Protection, Service, Target};
 use consigner_directory::restore_record::{Record, Stage, Told};
+use consigner_hosts::options::Orders;
 use consigner_raft::restore::{Source, SourceKind, delete_keys};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
@@ -64,7 +64,7 @@ fn job() -> Job {
         switched_off: [].into(),
         replaces_running: false,
         allow_future: false,
-        resume_flags: Vec::new(),
+        resume: Default::default(),
         goes_back: false,
     }
 }
@@ -165,15 +165,19 @@ fn facts(a: Host, b: Option<Host>) -> Facts {
     }
 }
 
-#[track_caller]
-fn assert_refused(job: &Job, facts: &Facts, words: &str) {
-    let plan = if job.goes_back {
-        go_back::plan(job, facts)
-    } else {
-        plan::plan(job, facts)
+fn refusal(job: &Job, facts: &Facts) -> Vec<Problem> {
+    if job.goes_back {
+        return vec![go_back::plan(job, facts).err().unwrap()];
+    }
+    plan::plan(job, facts).err().unwrap()
+}
+
+/// Asserts that one of the problems matches the pattern.
+macro_rules! assert_has {
+    ($problems:expr, $pattern:pat $(if $guard:expr)?) => {
+        let problems = &$problems;
+        assert!(problems.iter().any(|problem| matches!(problem, $pattern $(if $guard)?)), "{problems:?}");
     };
-    let refusal = plan.map(|it| it.steps).unwrap_err().to_string();
-    assert!(refusal.contains(words), "{refusal}");
 }
 
 #[test]
@@ -184,12 +188,9 @@ fn the_members_come_from_the_disks_and_silence_stops_none() {
         Vec::from_iter(silent.missing_members(&job).iter().map(|it| it.node)),
         [2, 3]
     );
-    assert_refused(&job, &silent, "add --switched-off b");
-    assert_refused(
-        &job,
-        &facts(host(OLD, 1), Some(Host::default())),
-        "add --switched-off b",
-    );
+    assert_has!(refusal(&job, &silent), Problem::OldNodeNotStopped { host, .. } if host == "b");
+    let emptied = facts(host(OLD, 1), Some(Host::default()));
+    assert_has!(refusal(&job, &emptied), Problem::OldNodeNotStopped { host, .. } if host == "b");
 
     job.switched_off.insert("b".to_owned());
     let steps = plan::plan(&job, &silent).unwrap().steps.into_iter();
@@ -203,11 +204,8 @@ fn the_members_come_from_the_disks_and_silence_stops_none() {
             Action::Clients
         ]
     );
-    assert_refused(
-        &job,
-        &facts(host(OLD, 1), Some(running(host(OLD, 2)))),
-        "b is not switched off",
-    );
+    let answering = facts(host(OLD, 1), Some(running(host(OLD, 2))));
+    assert_has!(refusal(&job, &answering), Problem::SwitchedOffHostRuns(host) if host == "b");
 }
 
 #[test]
@@ -227,7 +225,10 @@ fn every_trace_of_another_restore_refuses_even_on_a_host_that_is_said_to_be_off(
         let facts = facts(host(OLD, 1), Some(b));
         let mut job = job();
         job.switched_off.insert("b".to_owned());
-        assert_refused(&job, &facts, &format!("--former-cluster {RIVAL}"));
+        assert_has!(
+            refusal(&job, &facts),
+            Problem::UnknownCluster { cluster: RIVAL, .. }
+        );
 
         job.switched_off.clear();
         job.record.told.former_clusters.insert(RIVAL);
@@ -241,35 +242,32 @@ fn a_quorum_is_counted_by_node() {
     for (second, is_majority) in [(1, false), (2, true)] {
         let facts = facts(running(host(OLD, 1)), Some(running(host(OLD, second))));
         let plan = plan::plan(&job, &facts).unwrap();
-        assert_eq!(
-            plan.warnings.concat().contains("still has a quorum"),
-            is_majority
-        );
-        assert_eq!(plan.missing_order.is_some(), is_majority);
+        assert_eq!(plan.warnings.contains(&Warning::RunningQuorum), is_majority);
+        assert_eq!(plan.missing_permission.is_some(), is_majority);
         assert_eq!(plan.content.unwrap().knows_all_deletions(0), is_majority);
     }
 }
 
-fn needs_order(job: &Job, facts: &Facts) -> bool {
-    plan::plan(job, facts).unwrap().missing_order.is_some()
+fn needs_permission(job: &Job, facts: &Facts) -> bool {
+    plan::plan(job, facts).unwrap().missing_permission.is_some()
 }
 
 #[test]
 fn a_running_quorum_is_stopped_only_by_order_until_the_new_cluster_signs() {
     let mut job = job();
     let mut facts = facts(unresumed(), Some(running(host(OLD, 2))));
-    assert!(!needs_order(&job, &facts));
+    assert!(!needs_permission(&job, &facts));
 
     facts
         .hosts
         .insert("c".to_owned(), Ok(running(host(OLD, 3))));
-    assert!(needs_order(&job, &facts));
+    assert!(needs_permission(&job, &facts));
     job.replaces_running = true;
-    assert!(!needs_order(&job, &facts));
+    assert!(!needs_permission(&job, &facts));
 
     job.replaces_running = false;
     job.record.stage = Stage::Resumed;
-    assert!(!needs_order(&job, &facts));
+    assert!(!needs_permission(&job, &facts));
 }
 
 #[test]
@@ -282,7 +280,7 @@ fn a_quorum_counts_although_its_disks_are_unread_and_the_sources_lack_its_nodes(
     for ids in [[2, 3], [4, 5]] {
         let mut facts = facts(host(OLD, 1), Some(unread(ids[0])));
         facts.hosts.insert("c".to_owned(), Ok(unread(ids[1])));
-        assert!(needs_order(&job(), &facts), "{ids:?}");
+        assert!(needs_permission(&job(), &facts), "{ids:?}");
     }
 }
 
@@ -291,7 +289,7 @@ fn nodes_that_run_on_empty_disks_are_no_quorum() {
     let mut emptied = running(host(OLD, 2));
     emptied.installed.disk = None;
     let facts = facts(running(host(OLD, 1)), Some(emptied));
-    assert!(!needs_order(&job(), &facts));
+    assert!(!needs_permission(&job(), &facts));
 }
 
 #[test]
@@ -304,7 +302,7 @@ fn a_revocation_is_undone_only_by_order() {
         },
         Some(host(OLD, 2)),
     );
-    assert_refused(&job, &facts, "--overwrite");
+    assert_has!(refusal(&job, &facts), Problem::OutdatedDirectory { .. });
     job.orders.overwrite = true;
     assert_eq!(plan::plan(&job, &facts).err(), None);
 }
@@ -337,7 +335,10 @@ fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
         goes_back: true,
         ..job()
     };
-    assert_refused(&job, &facts(unresumed(), None), "has been resumed");
+    assert_has!(
+        refusal(&job, &facts(unresumed(), None)),
+        Problem::TooLateToGoBack
+    );
     job.record.backup = Some(String::new());
     let actions = |b| {
         let steps = go_back::plan(&job, &facts(unresumed(), Some(b)))
@@ -351,10 +352,9 @@ fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
         [Action::Withdraw, Action::PutBack]
     );
 
-    assert_refused(
-        &job,
-        &facts(host(NEW, 1), Some(host(OLD, 2))),
-        "has been resumed",
+    assert_has!(
+        refusal(&job, &facts(host(NEW, 1), Some(host(OLD, 2)))),
+        Problem::TooLateToGoBack
     );
     let mut by_script = set_aside(host(OLD, 2), NEW);
     by_script.set_aside[0].successor = None;
@@ -363,54 +363,56 @@ fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
     let mut disabled = set_aside(host(OLD, 2), NEW);
     disabled.set_aside[0].was_disabled = true;
     let plan = go_back::plan(&job, &facts(unresumed(), Some(disabled))).unwrap();
-    assert!(plan.warnings[0].starts_with("The old node on b had been disabled"));
+    assert_eq!(plan.warnings[0], Warning::StaysDisabled("b".to_owned()));
 
     let mut silent = facts(unresumed(), None);
     assert_eq!(go_back::plan(&job, &silent).err(), None);
     silent
         .hosts
         .insert("a".to_owned(), Err(Error::new("no route")));
-    assert_refused(&job, &silent, "--switched-off a");
+    assert_has!(refusal(&job, &silent), Problem::NewNodeNotChecked { host, .. } if host == "a");
     job.switched_off.insert("a".to_owned());
     assert_eq!(go_back::plan(&job, &silent).err(), None);
     silent.on_but_unread.insert("a".to_owned());
-    assert_refused(&job, &silent, "a is not switched off");
+    assert_has!(refusal(&job, &silent), Problem::SwitchedOffHostMayHaveNewNode(host) if host == "a");
     job.switched_off.clear();
-    assert_refused(
-        &job,
-        &facts(set_aside(unresumed(), RIVAL), Some(host(OLD, 2))),
-        "taken over by the restore",
+    assert_has!(
+        refusal(
+            &job,
+            &facts(set_aside(unresumed(), RIVAL), Some(host(OLD, 2)))
+        ),
+        Problem::TakenOver { cluster: RIVAL, .. }
     );
 
     job.switched_off.insert("b".to_owned());
-    assert_refused(
-        &job,
-        &facts(unresumed(), Some(host(NEW, 2))),
-        "has been resumed",
+    assert_has!(
+        refusal(&job, &facts(unresumed(), Some(host(NEW, 2)))),
+        Problem::TooLateToGoBack
     );
     job.record.stage = Stage::Resumed;
-    assert_refused(&job, &facts(Host::default(), None), "has been resumed");
+    assert_has!(
+        refusal(&job, &facts(Host::default(), None)),
+        Problem::TooLateToGoBack
+    );
 }
 
 #[test]
 fn a_cluster_is_restored_once_under_its_id() {
-    const RESTORED: &str = "has been restored before";
     let mut job = job();
-    assert_refused(
-        &job,
-        &facts(host(OLD, 1), Some(running(host(NEW, 2)))),
-        RESTORED,
+    assert_has!(
+        refusal(&job, &facts(host(OLD, 1), Some(running(host(NEW, 2))))),
+        Problem::RestoredBefore
     );
 
     let mut facts = facts(host(OLD, 1), Some(host(OLD, 2)));
     facts
         .sidecars
         .insert("client".to_owned(), Sidecar::new(NEW, ""));
-    assert_refused(&job, &facts, RESTORED);
+    assert_has!(refusal(&job, &facts), Problem::RestoredBefore);
 
     facts.sidecars.clear();
     job.record.stage = Stage::Resumed;
-    assert_refused(&job, &facts, RESTORED);
+    assert_has!(refusal(&job, &facts), Problem::RestoredBefore);
 }
 
 #[test]
@@ -461,11 +463,17 @@ fn a_refused_run_names_running_old_nodes_and_heeds_the_deletions_on_their_disks(
         ..Progress::default()
     });
     let mut job = job();
-    assert_refused(&job, &facts, "add --switched-off c");
+    assert_has!(refusal(&job, &facts), Problem::OldNodeNotStopped { host, .. } if host == "c");
 
     let left = plan::despite_refusal(&job, &facts).left;
-    assert!(left[0].starts_with("A node of the old cluster runs on b"));
-    assert!(left[1].contains("the disk on b records its deletion"));
+    assert_eq!(left[0], Problem::OldNodeRuns("b".to_owned()));
+    assert_eq!(
+        left[1],
+        Problem::SignsWithDeletedKey {
+            key,
+            origin: Origin::Disk("b".to_owned())
+        }
+    );
 
     job.has_shares = true;
     assert_eq!(plan::despite_refusal(&job, &facts).deleted, [key].into());
@@ -484,7 +492,7 @@ fn a_refused_run_names_running_old_nodes_and_heeds_the_deletions_on_their_disks(
         .hosts
         .insert("b".to_owned(), Ok(running(host(OLD, 2))));
     job.goes_back = true;
-    assert_eq!(plan::despite_refusal(&job, &facts).left, [""; 0]);
+    assert_eq!(plan::despite_refusal(&job, &facts).left, []);
 }
 
 #[test]
@@ -501,11 +509,11 @@ fn the_deletions_of_a_refused_backup_count_and_are_named() {
     job.switched_off.insert("b".to_owned());
     let mut facts = facts(unresumed(), None);
     job.record.backup = Some("another checksum".to_owned());
-    assert_refused(&job, &facts, "these options cannot change");
+    assert_has!(refusal(&job, &facts), Problem::SourcesAreFixed);
 
     let seen = plan::despite_refusal(&job, &facts);
     assert_eq!(seen.deleted, [key].into());
-    assert!(seen.left[0].contains(&format!("{key}, so it counts as deleted")));
+    assert_eq!(seen.left[0], Problem::DeletionLearnt(key));
 
     facts.keys = Some([key].into());
     facts.progress = Some(Progress {
@@ -513,7 +521,13 @@ fn the_deletions_of_a_refused_backup_count_and_are_named() {
         ..Progress::default()
     });
     let seen = plan::despite_refusal(&job, &facts);
-    assert!(seen.left[0].contains("this backup records its deletion"));
+    assert_eq!(
+        seen.left[0],
+        Problem::SignsWithDeletedKey {
+            key,
+            origin: Origin::Backup
+        }
+    );
 
     job.has_shares = true;
     assert_eq!(plan::despite_refusal(&job, &facts).deleted, [key].into());
@@ -565,7 +579,7 @@ fn a_cluster_that_was_replaced_before_is_the_last_choice_and_knows_no_later_dele
 
     let only_ancestors = facts(ancestor(1), Some(ancestor(2)));
     let plan = plan::plan(&job, &only_ancestors).unwrap();
-    assert_eq!(plan.warnings, [""; 0]);
+    assert_eq!(plan.warnings, []);
     assert!(!plan.content.unwrap().knows_all_deletions(0));
 }
 
@@ -581,7 +595,10 @@ fn a_finished_restore_says_which_disks_it_has_not_compared() {
     let mut unread = host(OLD, 2);
     unread.installed.disk.as_mut().unwrap().content = None;
     let returned = facts(running(host(NEW, 1)), Some(unread));
-    assert!(plan::review(&job, &returned).left[0].contains("Leave out --switched-off b"));
+    assert_eq!(
+        plan::review(&job, &returned).left[0],
+        Problem::SwitchedOffHostAnswers("b".to_owned())
+    );
 
     job.record.told.ignored_disks.insert("b".to_owned());
     assert_eq!(plan::review(&job, &returned).left.len(), 0);
@@ -599,9 +616,9 @@ fn a_finished_restore_compares_every_old_disk_wherever_it_lies() {
         facts(running(host(NEW, 1)), Some(set_aside(returned(), NEW))),
         facts(returned(), Some(Host::default())),
     ] {
-        assert!(plan::review(&job, &facts).left[0].contains("No disk was compared"));
+        assert_eq!(plan::review(&job, &facts).left[0], Problem::KeysNotListed);
         facts.keys = Some([key].into());
-        assert!(plan::review(&job, &facts).left[0].contains("records its deletion"));
+        assert_has!(plan::review(&job, &facts).left[..1], Problem::SignsWithDeletedKey { key: named, .. } if *named == key);
     }
 }
 
@@ -615,15 +632,18 @@ fn a_finished_restore_names_an_old_node_that_runs_whatever_it_was_told() {
 
     let left = plan::review(&job, &facts).left;
     assert_eq!(left.len(), 3);
-    assert!(left[0].contains("runs on b") && left[1].contains("runs on c"));
-    assert!(left[2].contains("Leave out --switched-off b"));
+    assert_eq!(
+        left[..2],
+        ["b", "c"].map(|host| Problem::OldNodeRuns(host.to_owned()))
+    );
+    assert_eq!(left[2], Problem::SwitchedOffHostAnswers("b".to_owned()));
 }
 
 #[test]
 fn a_finished_restore_names_the_cluster_of_another_restore() {
     let facts = facts(running(host(NEW, 1)), Some(running(host(RIVAL, 2))));
     let left = plan::review(&job(), &facts).left;
-    assert!(left[0].contains(&format!("cluster {RIVAL}")), "{left:?}");
+    assert_has!(left[..1], Problem::UnknownCluster { cluster: RIVAL, .. });
 }
 
 #[test]
@@ -635,7 +655,13 @@ fn a_disk_that_cannot_be_read_keeps_a_resumed_restore_open() {
         is_resumed: true,
         ..Progress::default()
     });
-    assert!(plan::plan(&job(), &facts).unwrap().left[0].contains("was not compared: torn"));
+    assert_eq!(
+        plan::plan(&job(), &facts).unwrap().left[0],
+        Problem::DamagedDiskNotCompared {
+            host: "b".to_owned(),
+            error: Error::new("torn")
+        }
+    );
 }
 
 #[test]
@@ -656,7 +682,7 @@ fn the_disk_of_a_host_that_answers_is_left_unread_only_by_order() {
         let mut job = job();
         job.switched_off.insert("b".to_owned());
         let facts = facts(first, Some(host(OLD, 2)));
-        assert_refused(&job, &facts, "Leave out --switched-off b");
+        assert_has!(refusal(&job, &facts), Problem::SwitchedOffHostAnswers(host) if host == "b");
 
         job.record.told.ignored_disks.insert("b".to_owned());
         let steps = plan::plan(&job, &facts).unwrap().steps;
@@ -671,7 +697,7 @@ fn it_is_too_late_to_ignore_a_disk_that_the_first_node_was_restored_from() {
         let mut job = job();
         job.record.used_disks.insert("b".to_owned());
         job.record.told.ignored_disks.insert(name.to_owned());
-        assert_refused(&job, &facts, "these options cannot change");
+        assert_has!(refusal(&job, &facts), Problem::SourcesAreFixed);
     }
 }
 
@@ -687,7 +713,7 @@ fn a_disk_counts_without_its_configuration() {
     assert!(plan.steps.contains(&Step::on("b", Action::SetAside)));
 
     job.switched_off.insert("b".to_owned());
-    assert_refused(&job, &facts, "Leave out --switched-off b");
+    assert_has!(refusal(&job, &facts), Problem::SwitchedOffHostAnswers(host) if host == "b");
 }
 
 #[test]
@@ -696,9 +722,9 @@ fn a_host_whose_sudo_wants_a_password_is_not_switched_off() {
     job.switched_off.insert("b".to_owned());
     let mut facts = facts(host(OLD, 1), None);
     facts.on_but_unread.insert("b".to_owned());
-    assert_refused(&job, &facts, "b is not switched off");
-    let left = plan::review(&job, &facts).left.concat();
-    assert!(left.contains("b is not switched off"), "{left}");
+    assert_has!(refusal(&job, &facts), Problem::SwitchedOffHostAnswers(host) if host == "b");
+    let left = plan::review(&job, &facts).left;
+    assert_eq!(left, [Problem::SwitchedOffHostAnswers("b".to_owned())]);
 
     job.record.told.ignored_disks.insert("b".to_owned());
     assert_eq!(plan::plan(&job, &facts).err(), None);
@@ -715,7 +741,7 @@ fn reason_to_wait(
     old_is_protected: bool,
     new: Protection,
     cannot_hold_keys: bool,
-) -> Option<String> {
+) -> Option<Problem> {
     let mut job = job();
     job.goal.protection = new;
     "d:1".clone_into(&mut job.goal.nodes[0].peer_addr);
@@ -749,7 +775,10 @@ fn the_operator_resumes_beside_lost_nodes_unless_both_clusters_hold_their_keys()
         (true, Protection::On, true),
     ] {
         let reason = reason_to_wait(old_is_protected, new, cannot_hold_keys).unwrap();
-        assert!(reason.contains("b:1, c:1"), "{reason}");
+        assert_eq!(
+            reason,
+            Problem::UnprotectedFromLostNodes(vec!["b:1".to_owned(), "c:1".to_owned()])
+        );
     }
 }
 

@@ -5,20 +5,19 @@
 //! read the archive's database, and to ask whether old members still run.
 
 mod archive;
-mod flags;
 mod keys;
 mod owner;
 mod policy;
 mod report;
 mod sources;
 
-use crate::confirm::require_confirmation;
-use crate::exit::{CommandResult, Exit};
-use crate::output;
-use crate::run::load_config;
+pub use policy::Administrators;
+pub use report::RestoreReport;
+
+use crate::problem::Notify;
 use consigner_base::error::Context as _;
 use consigner_base::time::now_ms;
-use consigner_client::job::{failed, usage};
+use consigner_client::job::{JobResult, failed, usage};
 use consigner_directory::retired::Retired;
 use consigner_keys::backup::{ClusterSealers, Resealed, reseal_for};
 use consigner_net::ReloadableClientTls;
@@ -34,58 +33,39 @@ use consigner_rules::command::{ClusterIdentity, Floor, RULES_WITH_HOLDS};
 use consigner_rules::hold::protection::{Wish, turns_on};
 use consigner_rules::state::RestoreInput;
 use consigner_rules::timeline::Correction;
-use consigner_rules::{Command, CommandBatch, Outcome, State};
+use consigner_rules::{Command, CommandBatch, Outcome, PublicKey, State};
 use consigner_status::{Member, ResumeAt};
 use consigner_storage::backup::Restored;
-pub(super) use flags::RestoreArgs;
-pub(crate) use keys::{describe_blocks, describe_doubts};
-use report::RestoreReport;
 use std::num::NonZeroU32;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
-    let passphrases = args.passphrase_files.len();
-    if !args.backups.is_empty() && passphrases != 1 && passphrases != args.backups.len() {
-        return Err(usage(
-            "give one --passphrase-file for all backups, or one per backup in the same order",
-        ));
-    }
-
-    if let Some(dir) = args
-        .accept_digest_of
-        .iter()
-        .find(|dir| !args.survivors.contains(dir))
-    {
-        return Err(usage(format!(
-            "--accept-digest-of {0}: also pass this directory as --survivor {0}",
-            dir.display()
-        )));
-    }
-
-    let loaded = load_config(&args.config)?;
-    for remark in &loaded.remarks {
-        output::stderr_line(remark);
-    }
-
-    let sealer = &loaded.config.keys.sealer;
-    if sealer.in_use == SealerKind::Local && sealer.local.is_none() {
-        return Err(usage(format!(
-            "a restore needs the master key to re-encrypt the keys, but {} names no key file, \
-             because normally only the keyholder receives that key. Set the key file for this \
-             command only, on a machine that you trust with the master key: \
-             CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE consigner cluster restore ..",
-            args.config.display()
-        )));
-    }
-
-    crate::keys::harden_or_warn();
-    restore(args, &loaded.config).await?.print(args.json);
-    Ok(Exit::Done)
+/// The flags of `consigner cluster restore` explain the fields.
+#[derive(Debug, Default)]
+pub struct Request {
+    /// The file of the configuration. Further files of the restore lie beside it.
+    pub config: PathBuf,
+    /// Each with the file of its passphrase.
+    pub backups: Vec<(PathBuf, PathBuf)>,
+    pub survivors: Vec<PathBuf>,
+    pub accept_digest_of: Vec<PathBuf>,
+    pub interchanges: Vec<PathBuf>,
+    pub archive: Option<PathBuf>,
+    pub resume_at_epoch: Option<ResumeAt>,
+    pub allow_future: bool,
+    pub deleted: Vec<PublicKey>,
+    pub policy: Option<PathBuf>,
 }
 
-/// Reads, checks and merges the sources, asks for confirmation and reseals the keys. Nothing is
-/// written until all of that has succeeded.
-async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreReport> {
+/// Reads, checks and merges the sources, lets `approve` look at the result, and reseals the keys. Nothing
+/// is written until all of that has succeeded.
+pub async fn restore(
+    request: &Request,
+    config: &Config,
+    approve: impl FnOnce(&Combined) -> JobResult<()>,
+    notify: Notify<'_>,
+) -> JobResult<RestoreReport> {
+    check_master_key(request, config)?;
     check_vacant(&config.node.data_dir)?;
     let (chain, genesis_validators_root) = network::load(&config.network)?;
     let chain = Arc::new(chain);
@@ -97,14 +77,14 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     };
 
     let spec = network::spec(&config.network, &chain);
-    let mut combined = sources::read(args, &chain, &spec, &identity).await?;
+    let mut combined = sources::read(request, &chain, &spec, &identity, notify).await?;
     check_clock(&combined.restored, now_ms())?;
     combined.check_nothing_is_lost(
-        &args.deleted.iter().copied().collect(),
-        args.policy.is_some(),
+        &request.deleted.iter().copied().collect(),
+        request.policy.is_some(),
         "leave out their --survivor",
     )?;
-    keys::exclude_deleted(&mut combined, &args.deleted);
+    keys::exclude_deleted(&mut combined, &request.deleted, notify);
 
     let floor_at = |at, allow_future| {
         resume_floor(
@@ -115,9 +95,9 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
             allow_future,
         )
     };
-    let floor = args
+    let floor = request
         .resume_at_epoch
-        .map(|at| floor_at(at, args.allow_future))
+        .map(|at| floor_at(at, request.allow_future))
         .transpose()
         .context("--resume-at-epoch")?;
     let ahead = floor
@@ -152,12 +132,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         .context("--resume-at-epoch")?;
     }
 
-    if let Some(blocks) = describe_blocks(&combined) {
-        output::stderr_line(&format!("warning: {blocks}"));
-    }
-    if let Some(doubts) = describe_doubts(&combined, now_ms()) {
-        require_confirmation(args.yes, &format!("{doubts}. Restore these?"))?;
-    }
+    approve(&combined)?;
 
     let resealed = reseal(config, &combined).await?;
     let keys = resealed.keys.len() as u64;
@@ -175,7 +150,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     restored.merge(Restored {
         newest_ms: now_ms(),
         newest_of: "the restore".to_owned(),
-        further: sources::read_predecessors(&args.config)?,
+        further: sources::read_predecessors(&request.config)?,
         ..Restored::default()
     });
 
@@ -186,8 +161,9 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         rules_max: config.rules_max.map_or(u32::MAX, NonZeroU32::get),
     };
     let mut state = state.into_restored(input);
-    let retired = Retired::beside(&args.config)?;
-    let administrators = policy::replace_and_check(&mut state, args.policy.as_deref(), &retired)?;
+    let retired = Retired::beside(&request.config)?;
+    let administrators =
+        policy::replace_and_check(&mut state, request.policy.as_deref(), &retired, notify)?;
     if let Some(resumption) = &floor {
         apply_floor(&mut state, resumption.floor, wish)?;
     }
@@ -202,7 +178,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         new_cluster: config.cluster_id,
         node: config.node.id,
         data_dir: config.node.data_dir.clone(),
-        config: args.config.clone(),
+        config: request.config.clone(),
         keys,
         shared_keys: state.shared_key_count().try_into().ok(),
         deleted_keys: removed,
@@ -220,9 +196,23 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     })
 }
 
+fn check_master_key(request: &Request, config: &Config) -> JobResult<()> {
+    let sealer = &config.keys.sealer;
+    if sealer.in_use == SealerKind::Local && sealer.local.is_none() {
+        return Err(usage(format!(
+            "a restore needs the master key to re-encrypt the keys, but {} names no key file, \
+             because normally only the keyholder receives that key. Set the key file for this \
+             command only, on a machine that you trust with the master key: \
+             CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE consigner cluster restore ..",
+            request.config.display()
+        )));
+    }
+    Ok(())
+}
+
 /// Unseals the old cluster's keys and seals them for the new one. Key derivation from a passphrase
 /// depends on the cluster ID, so the configured sealers are built once for each cluster.
-async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed> {
+async fn reseal(config: &Config, combined: &Combined) -> JobResult<Resealed> {
     let new_cluster = config.cluster_id;
     let old_cluster = combined
         .identity
@@ -249,7 +239,7 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
 
 /// Sets the floor with the same state machine command as `cluster resume`, so that the same rules
 /// apply.
-fn apply_floor(state: &mut State, floor: Floor, wish: Wish) -> CommandResult<()> {
+fn apply_floor(state: &mut State, floor: Floor, wish: Wish) -> JobResult<()> {
     // First, so that the keys are held. Older rules reject it, as a running cluster's would.
     let mut commands = Vec::new();
     commands.extend(turns_on(wish, false, false).then_some(Command::SetProtection(true)));

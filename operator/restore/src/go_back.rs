@@ -1,32 +1,28 @@
 //! Plans the way back to the old cluster. Its steps only move files, and stop or start nodes.
 
-use super::facts::{Disk, Facts, Folder, Host};
-use super::job::Job;
-use super::plan::Plan;
-use super::step::{Action, Step};
-use consigner_base::bail;
-use consigner_base::error::Result;
+use crate::facts::{Disk, Facts, Folder, Host};
+use crate::job::Job;
+use crate::plan::Plan;
+use crate::problem::{Problem, Result, Warning};
+use crate::step::{Action, Step};
 use consigner_directory::restore_record::Stage;
 use consigner_raft::restore::deleted_since;
 use consigner_rules::State;
 use consigner_safety::restore::{Clearance, NewHost, may_go_back};
 
-pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
+pub(crate) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
     let attempts = job.attempts();
 
-    let too_late = format!(
-        "the new cluster has been resumed, and the old one knows nothing of what it has signed. Finish \
-         this restore. {}",
-        job.how_to_start_again()
-    );
     if !job.goal.is_restore_unfinished
         || job.record.stage >= Stage::Resumed
-// The script of 0.4.0 has set the floor with the first node.
-|| (facts.has_started && job.record.backup.is_none())
-        || facts.sidecars.values().any(|it| attempts.contains(&it.cluster))
+        || (facts.has_started && job.record.is_of_script())
+        || facts
+            .sidecars
+            .values()
+            .any(|it| attempts.contains(&it.cluster))
         || facts.progress.as_ref().is_some_and(|it| it.is_resumed)
     {
-        bail!("{too_late}");
+        return Err(Problem::TooLateToGoBack);
     }
 
     let mut plan = Plan::default();
@@ -38,32 +34,28 @@ pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
             .map_or(NewHost::Unknown, |it| state_of(job, it));
         if !may_go_back(state, is_spared || job.switched_off.contains(name)) {
             if state == NewHost::Resumed {
-                bail!("{too_late}");
+                return Err(Problem::TooLateToGoBack);
             }
-            let reason = host.as_ref().err().map(ToString::to_string);
-            let reason = reason.as_deref().unwrap_or("its disk cannot be read");
-            bail!(
-                "{name} may have a node of the new cluster, but cannot be checked: {reason}. Repeat \
-                 this, or make sure that no such node runs there, and add --switched-off {name}"
-            );
+            return Err(Problem::NewNodeNotChecked {
+                host: name.clone(),
+                error: host.as_ref().err().cloned(),
+            });
         }
         let Ok(host) = host else {
             let is_ignored = is_spared || job.record.told.ignored_disks.contains(name);
             if facts.on_but_unread.contains(name) && !is_ignored {
-                bail!(
-                    "{name} is not switched off: it answers, and may have a node of the new cluster. Leave \
-                     out --switched-off {name}, or add --ignore-disk {name} if its disk cannot be read"
-                );
+                return Err(Problem::SwitchedOffHostMayHaveNewNode(name.clone()));
             }
             plan.warnings
-                .push(format!("{name} does not answer, and is left as it is"));
+                .push(Warning::SilentHostLeftAsItIs(name.clone()));
             continue;
         };
 
         if let Clearance::Rival(other) = host.traces(job).clearance(job.cluster, &job.replaced()) {
-            bail!(
-                "{name} has been taken over by the restore of cluster {other}: use its directory"
-            );
+            return Err(Problem::TakenOver {
+                host: name.clone(),
+                cluster: other,
+            });
         }
         if host
             .installed
@@ -76,10 +68,7 @@ pub(super) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
             plan.steps.push(Step::on(name, Action::PutBack));
         }
         if folder_to_put_back(job, host).is_some_and(|it| it.was_disabled) {
-            plan.warnings.push(format!(
-                "The old node on {name} had been disabled, and is not started. If it is still a member, run \
-                 `systemctl enable --now consigner` there afterwards"
-            ));
+            plan.warnings.push(Warning::StaysDisabled(name.clone()));
         }
     }
     plan.steps.sort_by_key(|it| it.action == Action::PutBack);
@@ -113,7 +102,7 @@ fn add_keys(job: &Job, facts: &Facts, plan: &mut Plan<'_>) {
 }
 
 /// The folders into which this restore has moved what it found.
-pub(super) fn marked_folders<'a>(job: &Job, host: &'a Host) -> impl Iterator<Item = &'a Folder> {
+pub(crate) fn marked_folders<'a>(job: &Job, host: &'a Host) -> impl Iterator<Item = &'a Folder> {
     let attempts = job.attempts();
     // The script of 0.4.0 has left no mark, and its directory has no record of earlier ones.
     let is_of_script = job.record.earlier.is_empty() && host.installed.node.is_none();
@@ -124,11 +113,11 @@ pub(super) fn marked_folders<'a>(job: &Job, host: &'a Host) -> impl Iterator<Ite
 }
 
 /// The one of them that has the lost cluster's node, unless that node runs again.
-pub(super) fn folder_to_put_back<'a>(job: &Job, host: &'a Host) -> Option<&'a Folder> {
+pub(crate) fn folder_to_put_back<'a>(job: &Job, host: &'a Host) -> Option<&'a Folder> {
     marked_folders(job, host).find(|it| is_of_lost_cluster(job, it) && !host.is_running)
 }
 
-pub(super) fn is_of_lost_cluster(job: &Job, folder: &Folder) -> bool {
+pub(crate) fn is_of_lost_cluster(job: &Job, folder: &Folder) -> bool {
     folder
         .owner()
         .is_some_and(|it| Some(it.cluster) == job.lost())

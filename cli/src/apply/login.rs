@@ -3,13 +3,10 @@
 use crate::exit::CommandResult;
 use clap::Args;
 use consigner_client::job::usage;
-use consigner_directory::{Directory, batch};
-use consigner_hosts::Tools;
+use consigner_directory::batch;
 use consigner_hosts::remote::Login;
-use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::time::Duration;
 use zeroize::Zeroizing;
 
 #[derive(Debug, Args)]
@@ -23,12 +20,7 @@ pub(crate) struct LoginArgs {
 }
 
 impl LoginArgs {
-    pub fn tools(
-        &self,
-        directory: &Directory<'_>,
-        repair_flags: Vec<OsString>,
-        wait: Duration,
-    ) -> CommandResult<Tools> {
+    pub fn login(&self) -> CommandResult<Login> {
         let password = self
             .sudo_password_file
             .as_deref()
@@ -44,17 +36,10 @@ impl LoginArgs {
             )
         };
 
-        Ok(Tools {
-            login: Login {
-                user: self.user.clone(),
-                sudo_password: password.map(first_line),
-                is_attended: std::io::stderr().is_terminal(),
-            },
-            client: directory.admin_client()?,
-            // Now, because the package may replace this very file.
-            program: std::env::current_exe()?,
-            repair_flags,
-            wait,
+        Ok(Login {
+            user: self.user.clone(),
+            sudo_password: password.map(first_line),
+            is_attended: std::io::stderr().is_terminal(),
         })
     }
 }

@@ -1,12 +1,13 @@
 //! Reads the restore sources (backups, survivors' disks, interchange files and the archive) and
 //! checks them against the new cluster's configuration.
 
-use super::super::backup;
-use super::archive;
-use super::flags::RestoreArgs;
+use super::{Request, archive};
+use crate::backup::Backup;
+use crate::problem::{Notice, Notify};
 use consigner_base::bail;
-use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::error::{Context as _, Result};
 use consigner_base::time::now_ms;
+use consigner_client::job::JobError;
 use consigner_directory::batch;
 use consigner_directory::restore_record::PREDECESSORS_FILE;
 use consigner_operator_keys::history::read_histories;
@@ -22,14 +23,18 @@ use std::path::Path;
 
 /// Reads and merges all sources. Fails at the first unusable one.
 pub(super) async fn read(
-    args: &RestoreArgs,
+    request: &Request,
     chain: &Network,
     spec: &NetworkSpec,
     new: &ClusterIdentity,
+    notify: Notify<'_>,
 ) -> Result<Combined> {
-    let mut sources = read_backups(args)?;
-    for dir in &args.survivors {
-        let is_accepted = args.accept_digest_of.contains(dir);
+    let mut sources = Vec::new();
+    for (file, passphrase_file) in &request.backups {
+        sources.push(Backup::read(file, passphrase_file, notify)?.source);
+    }
+    for dir in &request.survivors {
+        let is_accepted = request.accept_digest_of.contains(dir);
         let result = if is_accepted {
             Source::from_diverged_survivor(dir)
         } else {
@@ -42,23 +47,23 @@ pub(super) async fn read(
         check_source_identity(&source.name, &source.identity, spec, new)?;
     }
 
-    for dir in &args.survivors {
+    for dir in &request.survivors {
         if let Ok(Some(recorded)) = consigner_storage::network::read(dir) {
             spec.check(&recorded, now_ms())
                 .with_context(|| wrong_network_message(dir.display()))?;
         }
     }
 
-    let mut records: Vec<Records> = args
+    let mut records: Vec<Records> = request
         .interchanges
         .iter()
-        .map(|file| read_interchange(file, new))
+        .map(|file| read_interchange(file, new, notify))
         .collect::<Result<_>>()?;
-    if !args.allow_future {
+    if !request.allow_future {
         check_not_ahead_of_clock(&records, &sources, chain)?;
     }
 
-    if let Some(file) = &args.archive {
+    if let Some(file) = &request.archive {
         let archived =
             archive::read(file, sources.first().map(|source| &source.identity), new).await?;
         if let Some(identity) = &archived.identity {
@@ -78,26 +83,6 @@ pub(super) fn read_predecessors(config: &Path) -> Result<Predecessors> {
     }
     serde_json::from_str(&batch::read(&file)?)
         .with_context(|| format!("{} is damaged; delete it", file.display()))
-}
-
-fn read_backups(args: &RestoreArgs) -> Result<Vec<Source>> {
-    let mut sources = Vec::new();
-    for (number, file) in args.backups.iter().enumerate() {
-        let passphrase_file = args
-            .passphrase_files
-            .get(number)
-            .or(args.passphrase_files.first());
-        let Some(passphrase_file) = passphrase_file else {
-            break;
-        };
-
-        let content = backup::read_and_decrypt(file, &backup::read_passphrase(passphrase_file)?)?;
-        let name = file.display().to_string();
-        let parsed = Source::from_backup(&name, &content);
-        let (source, _summary) = parsed.context(&name)?;
-        sources.push(source);
-    }
-    Ok(sources)
 }
 
 fn check_source_identity(
@@ -154,10 +139,12 @@ fn check_not_ahead_of_clock(files: &[Records], sources: &[Source], chain: &Netwo
     Ok(())
 }
 
-fn read_interchange(file: &Path, new: &ClusterIdentity) -> Result<Records> {
+fn read_interchange(file: &Path, new: &ClusterIdentity, notify: Notify<'_>) -> Result<Records> {
     let name = file.display().to_string();
-    let parsed = read_histories(&[file.to_owned()], &crate::console::Terminal::default())
-        .map_err(|error| Error::new(error.to_string()))?;
+    let parsed = read_histories(&[file.to_owned()], &|path| {
+        notify(Notice::SkippedDatabase(path.to_owned()))
+    })
+    .map_err(JobError::into_error)?;
     parsed
         .check_genesis(&new.genesis_validators_root)
         .context(&name)?;

@@ -1,17 +1,20 @@
 //! The folders of a trial cluster, whose nodes the operator starts and stops by hand.
 
-use super::facts::{Disk, Folder, Host, Sidecar};
-use super::job::Job;
-use super::plan::Plan;
-use super::site::{ByHand, SUCCESSOR, Site};
-use crate::tools::Tools;
+use crate::facts::{Disk, Folder, Host, Sidecar};
+use crate::first_node::{self, Request};
+use crate::job::Job;
+use crate::plan::Plan;
+use crate::site::{ByHand, FirstNodeReport, SUCCESSOR, Site};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::output::shell_path;
 use consigner_base::time::now_ms;
+use consigner_client::job::JobError;
 use consigner_directory::batch;
 use consigner_directory::goal::NODE_SETTINGS;
 use consigner_directory::restore_record::{PREDECESSORS_FILE, STARTED, write_file};
+use consigner_hosts::Tools;
+use consigner_node::config::load_and_check;
 use consigner_raft::restore::Source;
 use consigner_rules::primitives::ClusterId;
 use consigner_storage::backup::OldMember;
@@ -24,7 +27,7 @@ const DATA: &str = "data";
 const OLD: &str = "old";
 const WATERMARKS: &str = "keyholder-watermarks";
 
-pub(super) struct Folders<'a> {
+pub(crate) struct Folders<'a> {
     pub tools: &'a Tools,
     pub job: &'a Job,
 }
@@ -107,47 +110,37 @@ impl Site for Folders<'_> {
         Ok(())
     }
 
-    async fn restore(
-        &self,
-        plan: &Plan<'_>,
-        predecessors: &str,
-        flags: &[String],
-    ) -> Result<String> {
+    async fn restore(&self, plan: &Plan<'_>, predecessors: &str) -> Result<FirstNodeReport> {
         let told = &self.job.record.told;
         let folder = Path::new(self.job.goal.host_of(self.job.first().id));
         let config = folder.join(NODE_SETTINGS);
         write_file(&folder.join(PREDECESSORS_FILE), predecessors)?;
 
-        let mut files = vec![("--config", config.as_path())];
-        files.extend(told.archive.then_some(("--archive", config.as_path())));
-        files.extend(told.policy.as_deref().map(|it| ("--policy", it)));
-        files.extend(
-            told.interchanges
+        let loaded = load_and_check(&config)?;
+        let request = Request {
+            backups: plan
+                .backup
                 .iter()
-                .map(|it| ("--interchange", it.as_path())),
-        );
-        files.extend(
-            plan.disks
+                .map(|backup| (backup.file.clone(), backup.passphrase_file.clone()))
+                .collect(),
+            survivors: plan
+                .disks
                 .iter()
-                .map(|it| ("--survivor", Path::new(&it.path))),
-        );
-        if let Some(backup) = plan.backup {
-            files.extend([
-                ("--backup", &*backup.file),
-                ("--passphrase-file", &backup.passphrase_file),
-            ]);
-        }
-
-        let mut command = tokio::process::Command::new(&self.tools.program);
-        command.args(["cluster", "restore"]).args(flags);
-        for (flag, file) in files {
-            command.arg(flag).arg(file);
-        }
-        let output = command.kill_on_drop(true).output().await?;
-        if !output.status.success() {
-            bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
-        }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+                .map(|disk| disk.path.clone().into())
+                .collect(),
+            interchanges: told.interchanges.iter().cloned().collect(),
+            archive: told.archive.then(|| config.clone()),
+            allow_future: self.job.allow_future,
+            deleted: plan.deleted.iter().copied().collect(),
+            policy: told.policy.clone(),
+            config,
+            ..Request::default()
+        };
+        // The operator has approved these sources with the plan, and has heard the notices about them.
+        let report = first_node::restore(&request, &loaded.config, |_| Ok(()), &|_| ()).await;
+        Ok(FirstNodeReport::Local(Box::new(
+            report.map_err(JobError::into_error)?,
+        )))
     }
 
     async fn keep_watermarks(&self, id: u64) -> Result<()> {

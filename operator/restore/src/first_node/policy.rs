@@ -1,7 +1,7 @@
 //! Settles the restored policy. It admits no retired caller, and somebody can administer the new
 //! cluster: tokens are not restored, and the policy may admit only tokens.
 
-use crate::cluster::notices::notify;
+use crate::problem::{Notice, Notify};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
@@ -15,34 +15,16 @@ use std::path::Path;
 
 /// The clients that may resume the cluster and change its policy, and from where.
 #[derive(Debug, Serialize)]
-pub(super) struct Administrators {
+pub struct Administrators {
     /// Names of the policy's clients.
-    clients: Vec<String>,
+    pub clients: Vec<String>,
     /// The host names that nodes accept, if restricted.
-    hosts: Option<Vec<String>>,
+    pub hosts: Option<Vec<String>>,
     /// The addresses that administrators may call from, if restricted.
-    addresses: Option<Vec<String>>,
+    pub addresses: Option<Vec<String>>,
     /// The entries that were taken out of the policy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    retired: Vec<String>,
-}
-
-impl Administrators {
-    pub(super) fn describe(&self) -> String {
-        let describe_restriction = |prefix: &str, allowed: &Option<Vec<String>>| {
-            allowed.as_ref().map_or_else(String::new, |allowed| {
-                format!(", {prefix} {}", allowed.join(", "))
-            })
-        };
-        let hosts = describe_restriction("when connecting to the hosts", &self.hosts);
-        let addresses = describe_restriction("from", &self.addresses);
-        let retired = Some(self.retired.clone()).filter(|names| !names.is_empty());
-        let retired = describe_restriction("and without the retired", &retired);
-        format!(
-            "administrated by {}{hosts}{addresses}{retired}; use --policy to apply a different policy",
-            self.clients.join(", ")
-        )
-    }
+    pub retired: Vec<String>,
 }
 
 /// Replaces the restored policy with the one in `file`, if given, takes the retired callers out, and
@@ -52,13 +34,16 @@ pub(super) fn replace_and_check(
     state: &mut State,
     file: Option<&Path>,
     retired: &Retired,
+    notify: Notify<'_>,
 ) -> Result<Option<Administrators>> {
     let mut policy = match (file, state.policy()) {
         (Some(file), _) => read(file).map_err(Error::new).context("--policy")?.1,
         (None, Some(policy)) => Policy::clone(policy),
         (None, None) => return Ok(None),
     };
-    fit_to_rules(&mut policy, state.rules_version(), &notify);
+    fit_to_rules(&mut policy, state.rules_version(), &|notice| {
+        notify(Notice::Policy(notice))
+    });
     let retired = retired.withdraw_from(&mut policy);
     if file.is_some() || !retired.is_empty() {
         set_policy(state, policy.clone())?;

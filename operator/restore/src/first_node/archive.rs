@@ -3,9 +3,9 @@
 //! Archive rows can only raise watermarks, so a tampered archive cannot cause double signing. Any
 //! signatures missing from the archive are covered by the floor.
 
-use crate::run::load_config;
 use consigner_base::bail;
 use consigner_base::error::Result;
+use consigner_node::config::load_and_check;
 use consigner_postgres::database::ArchiveDb;
 use consigner_raft::restore::Records;
 use consigner_rules::command::ClusterIdentity;
@@ -20,7 +20,7 @@ pub(super) async fn read(
     new: &ClusterIdentity,
 ) -> Result<Records> {
     let path = file.display();
-    let loaded = match load_config(file) {
+    let loaded = match load_and_check(file) {
         Ok(loaded) => loaded,
         Err(error) => bail!("{path} cannot be used to find the archive: {error}"),
     };

@@ -5,15 +5,20 @@
 //! '---------------- nothing signs, and `--go-back` undoes it ---------------'
 //! ```
 //!
-//! The plans are pure, and leave what could make a second signer to [`consigner_safety::restore`].
+//! [`run`] surveys the hosts, plans and acts. The plans are pure, and leave what could make a second
+//! signer to [`consigner_safety::restore`], the choice of sources included. [`first_node`] writes the data
+//! of the first node from those sources, on that node's machine.
 
 mod act;
+pub mod backup;
 mod facts;
+pub mod first_node;
 mod folders;
 mod go_back;
 mod job;
 mod machines;
 mod plan;
+mod problem;
 mod run;
 mod site;
 mod step;
@@ -21,7 +26,9 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
-pub use job::{Backup, Job};
+pub use job::Job;
 pub use plan::Plan;
-pub use run::{End, Operator, run};
+pub use problem::{Notice, Notify, Origin, Problem, Trace, Warning};
+pub use run::{End, Operator, Stop, run};
+pub use site::FirstNodeReport;
 pub use step::Step;

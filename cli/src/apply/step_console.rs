@@ -1,0 +1,63 @@
+//! Shows what the jobs within `consigner apply` and `restore` say, in the words of their own commands.
+//! It all goes to standard error, because standard output is kept for the plan and the result.
+
+use super::RepairFlags;
+use crate::cluster::{init, join_token, members, notices, resume, status};
+use crate::console::{Results, Terminal};
+use crate::keys::print_import_report;
+use crate::output;
+use consigner_client::job::JobResult;
+use consigner_cluster::Notice;
+use consigner_hosts::{StepConsole, StepResult};
+use consigner_operator_keys::{Console, Event, Question};
+
+pub(crate) struct StepTerminal {
+    terminal: Terminal,
+    no_key_found: String,
+}
+
+impl StepTerminal {
+    pub fn new(yes: bool, repair: &RepairFlags) -> Self {
+        Self {
+            terminal: Terminal::new(yes, Results::Stderr),
+            no_key_found: repair.supply.no_key_found(),
+        }
+    }
+}
+
+impl Console for StepTerminal {
+    fn tell(&self, event: Event<'_>) {
+        self.terminal.tell(event);
+    }
+
+    fn confirm(&self, question: Question<'_>) -> JobResult<()> {
+        self.terminal.confirm(question)
+    }
+}
+
+impl StepConsole for StepTerminal {
+    fn notify(&self, notice: Notice) {
+        notices::notify(notice);
+    }
+
+    fn show(&self, result: StepResult<'_>) {
+        let text = match result {
+            StepResult::TokenSaved(token, file) => join_token::describe_saved(token, file),
+            StepResult::Formed(formed) => init::describe(formed),
+            StepResult::MembersChanged(change, membership) => members::describe(change, membership),
+            StepResult::Status(status) => status::render_wide(status),
+            StepResult::Resumed(resumption) => {
+                resume::warn_of_doubts(resumption);
+                resume::describe(resumption)
+            }
+            StepResult::Repaired(report) => {
+                print_import_report(report, &self.terminal);
+                if report.is_empty() {
+                    output::stderr_line(&self.no_key_found);
+                }
+                return;
+            }
+        };
+        self.terminal.result(&text);
+    }
+}

@@ -1,0 +1,188 @@
+//! What a restore has to tell the operator. The command line words it, and names the way out.
+
+use consigner_base::error::Error;
+use consigner_keys::secret_file::SecretVariant;
+use consigner_rules::PublicKey;
+use consigner_rules::primitives::ClusterId;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
+
+/// Something that only the operator can settle. It stops the restore, or keeps it from being finished.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Problem {
+    /// A file, a host or the cluster has failed.
+    Failed(Error),
+
+    // The request.
+    /// A disk is to be ignored on a host that is none of these.
+    UnknownIgnoredHost {
+        hosts: Vec<String>,
+    },
+    /// This host is said to be off, but the old cluster did not have it, or the new one has it.
+    UnknownSwitchedOffHost(String),
+    /// The host has a revocation list or a master key that the directory lacks.
+    OutdatedDirectory {
+        host: String,
+        file: String,
+    },
+
+    // Other restores of the same keys.
+    UnknownCluster {
+        cluster: ClusterId,
+        trace: Trace,
+    },
+    /// This cluster has had a first node, which is gone.
+    RestoredBefore,
+    RestoredByAnotherCopy,
+
+    // The hosts of the new cluster.
+    NewHostUnreachable {
+        node: u64,
+        host: String,
+        error: Error,
+    },
+    HostOfTwoNodes(String),
+    HostHasAnotherNewNode(String),
+    NeedsPackage(String),
+
+    // The hosts of the old cluster.
+    /// Without an error, the host answers but has no such node.
+    OldNodeNotStopped {
+        host: String,
+        error: Option<Error>,
+    },
+    /// The host is said to be off, but a node runs there.
+    SwitchedOffHostRuns(String),
+    /// The host is said to be off, but it answers, and its disk may record deletions.
+    SwitchedOffHostAnswers(String),
+    OldNodeRuns(String),
+    /// The old cluster has a quorum on these hosts, and the operator has not ordered its end.
+    OldClusterRuns(Vec<String>),
+    /// The old nodes at these addresses may return, and one of the clusters has no doppelganger protection.
+    UnprotectedFromLostNodes(Vec<String>),
+
+    // The sources.
+    NoSource,
+    UnusableDisk {
+        host: String,
+        path: String,
+        error: Error,
+    },
+    /// The backup is of another cluster than the source that has run last.
+    BackupOfAnotherCluster {
+        cluster: ClusterId,
+        source: String,
+    },
+    /// The sources or the policy differ from those of the first node.
+    SourcesAreFixed,
+    SilentHostNotCompared {
+        host: String,
+        error: Error,
+    },
+    DamagedDiskNotCompared {
+        host: String,
+        error: Error,
+    },
+    /// The new cluster does not list its keys, so no disk was compared with them.
+    KeysNotListed,
+
+    // The new cluster.
+    FirstNodeLostData,
+    NewClusterSilent(Error),
+    /// A refused run has met a record of this deletion, and remembers it.
+    DeletionLearnt(PublicKey),
+    /// The operator has named these keys as deleted after the first node was restored with them.
+    HasDeletedKeys {
+        keys: BTreeSet<PublicKey>,
+        is_resumed: bool,
+    },
+    /// A source that has turned up since records the deletion of a key that signs.
+    SignsWithDeletedKey {
+        key: PublicKey,
+        origin: Origin,
+    },
+    /// What is left of bringing the clients' machines up to date, as `consigner apply` says it.
+    Client(String),
+
+    // Going back.
+    TooLateToGoBack,
+    /// The host may have a node of the new cluster. Without an error, only its disk cannot be read.
+    NewNodeNotChecked {
+        host: String,
+        error: Option<Error>,
+    },
+    /// The host is said to be off, but it answers, and may have a node of the new cluster.
+    SwitchedOffHostMayHaveNewNode(String),
+    TakenOver {
+        host: String,
+        cluster: ClusterId,
+    },
+}
+
+impl<E: Into<Error>> From<E> for Problem {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+/// Where the id of a cluster was found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Trace {
+    /// The host runs a node of it, or its node was stopped for it.
+    Node(String),
+    Disk(String),
+    Sidecar(String),
+    Backup,
+}
+
+/// Where a source is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Origin {
+    Disk(String),
+    Backup,
+}
+
+/// What the operator should know before agreeing to a plan. It holds up nothing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Warning {
+    OtherVersion {
+        host: String,
+        version: String,
+    },
+    /// Only deletions are taken from this source, because that cluster has run later.
+    OnlyDeletionsTaken {
+        source: String,
+        cluster: ClusterId,
+    },
+    /// Such a source has this key, and the cluster that is restored has not.
+    ChosenClusterLacks(PublicKey),
+    NewClusterLacks {
+        key: PublicKey,
+        origin: Origin,
+    },
+    DisksForQuorum,
+    RunningQuorum,
+    SilentHostLeftAsItIs(String),
+    /// The old node on this host had been disabled, so going back does not start it.
+    StaysDisabled(String),
+}
+
+/// Receives each notice at once, because the job may fail later.
+pub type Notify<'a> = &'a dyn Fn(Notice);
+
+/// A remark on the files that a restore reads.
+#[derive(Debug)]
+pub enum Notice {
+    /// The backup opens only with this spelling of the passphrase.
+    PassphraseVariant {
+        file: PathBuf,
+        variant: SecretVariant,
+    },
+    /// This file among the histories is a client's own database, which is not read.
+    SkippedDatabase(PathBuf),
+    /// No source holds this key, which is named as deleted.
+    UnknownDeletedKey(PublicKey),
+    Policy(consigner_cluster::Notice),
+}
