@@ -48,6 +48,6 @@ pub(super) fn main(
     if plan.days.is_none() && !added.is_empty() {
         steps.print_sign_requests(&added);
     }
-    steps.print_restore(dir);
+    steps.print_restore();
     Ok(Exit::Done)
 }

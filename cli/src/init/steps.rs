@@ -651,131 +651,34 @@ impl Steps<'_> {
         format!("consigner cluster status {} --wait 2m", self.profile_flag())
     }
 
-    /// Prints how to replace the cluster of `old_dir` with one restored from its backup.
-    pub fn print_restore(&self, old_dir: &Path) {
-        let Some((first, others)) = self.plan.nodes.split_first() else {
-            return;
-        };
-
+    /// Prints how to restore the cluster of this new directory.
+    pub fn print_restore(&self) {
         output::line(&format!(
             "Wrote {}, for the new cluster {}.",
             self.dir.display(),
             self.plan.cluster_id
         ));
 
-        if !self.plan.is_trial() {
-            return print_step(
-                "This command stops the old nodes, and restores the cluster. It says what it will do, and asks first. Name the keys\n\
-                 that may sign elsewhere by now with --deleted; --help has the other options.",
-                [format!(
-                    "{} --backup BACKUP --passphrase-file PASSPHRASE",
-                    self.with_keystores(format!("consigner restore --dir {}", self.quoted_dir()))
-                )],
+        if self.plan.has_mixed_places() {
+            return output::line(
+                "Only some of its nodes run in their folders, so restore it by hand (docs/reference/recovery.md#restore-by-hand).",
             );
         }
-
-        if self.plan.nodes.iter().all(|node| node.runs_in_folder) {
-            output::line(&format!(
-                "`consigner restore --dir {}` checks and takes the following steps for you.",
-                self.quoted_dir()
-            ));
-        }
-        print_step(
-            "Stop every old node for good: two clusters with the same keys get them slashed. Also \
-             stop each keyholder that\nhas a unit of its own. On a host that is used again, move \
-             /etc/consigner and the contents of\n/var/lib/consigner away. Keep the old disks \
-             until the new cluster is signing.",
-            [],
-        );
-        print_step(
-            "If you have run any of the keys in another signer meanwhile, stop that one too, or name those keys with\n\
-             --deleted below. A key that the backup has whole signs as soon as the first node runs.",
-            [],
-        );
-
-        print_step(
-            "With Consigner installed on each host, restore the first node. Fill in your backup \
-             and its passphrase file, and\nadd every other source that is left (consigner cluster \
-             restore --help). The backup's policy is restored too, with\nevery client that it \
-             allowed, except the retired ones. If you have changed it otherwise, pass the current policy with --policy.",
-            self.restore_commands(first),
-        );
-
-        if self.plan.has_threshold_keys {
-            print_step(
-                "Repeat this until it says \"The only node serves\". It also reports too few holders, until the repair below:",
-                [format!("consigner cluster status {}", self.profile_flag())],
-            );
+        let what = if self.plan.is_trial() {
+            "Stop the old nodes. This command then restores the cluster"
         } else {
-            print_step("Wait until it is ready:", [self.wait_command()]);
-        }
-        self.print_deploy_balancer(
-            "If you use HAProxy, give it its new configuration",
-            "restart",
-        );
-        if self.plan.has_threshold_keys {
-            print_step(
-                "Before you start a node that joins, copy keyholder-watermarks from its host's old data directory into the\n\
-                 new one, with `cp -p`, unless that host was broken into. The file knows what was signed and deleted since\n\
-                 the backup.",
-                [],
-            );
-        }
-        if !others.is_empty() {
-            print_step(
-                "Let the other nodes join:",
-                others
-                    .iter()
-                    .flat_map(|node| self.join_commands(node, None)),
-            );
-        }
-        if self.plan.has_threshold_keys {
-            print_step(
-                "A backup has no shares, so no threshold key signs until you repair it. First compare `consigner keys list`\n\
-                 with your own list of validators, and delete each key that may sign elsewhere. If you have named an epoch\n\
-                 to resume at, repeat `consigner cluster resume` with it, for the holders that have joined since. Then run:",
-                [format!(
-                    "{} --old-holders-stopped",
-                    self.keys_command("repair")
-                )],
-            );
-        }
-
+            "This command stops the old nodes, and restores the cluster"
+        };
         print_step(
             &format!(
-                "Restart the sidecars, and check `consigner keys list`: keys that came after the backup may be missing.\n\
-                 Then take a new backup, and delete {}.",
-                old_dir.display()
+                "{what}. It says what it will do, and asks first. Name the keys\n\
+                 that may sign elsewhere by now with --deleted; --help has the other options."
             ),
-            [],
+            [format!(
+                "{} --backup BACKUP --passphrase-file PASSPHRASE",
+                self.with_keystores(format!("consigner restore --dir {}", self.quoted_dir()))
+            )],
         );
-    }
-
-    fn restore_commands(&self, node: &Node) -> Vec<String> {
-        let sources = "--backup BACKUP --passphrase-file PASSPHRASE --resume-at-epoch now";
-        if node.runs_in_folder || node.host.is_loopback() {
-            let sudo = if node.runs_in_folder { "" } else { "sudo " };
-            let restore = format!(
-                "{sudo}consigner cluster restore --config {} {sources}",
-                self.quoted_path(&config_file(node))
-            );
-            return [vec![restore], self.install_commands(node)].concat();
-        }
-
-        let name = node.name();
-        let host = &node.host.name;
-        vec![
-            format!(
-                "{PRINTED_SCP} -r {} BACKUP PASSPHRASE {}",
-                self.quoted_path(&name),
-                scp_target(&node.host, "")
-            ),
-            format!(
-                "{PRINTED_SSH} -t root@{host} consigner cluster restore --config {} {sources}",
-                config_file(node)
-            ),
-            format!("{PRINTED_SSH} root@{host} 'rm PASSPHRASE && sh {name}/install.sh'"),
-        ]
     }
 
     /// The commands that install a new node and start it.

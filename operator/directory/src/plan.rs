@@ -351,6 +351,11 @@ impl Plan {
         self.nodes.iter().any(|node| node.runs_in_folder)
     }
 
+    /// Whether some nodes run in their folders and others are installed, as in a stand-in that has grown.
+    pub fn has_mixed_places(&self) -> bool {
+        self.is_trial() && !self.nodes.iter().all(|node| node.runs_in_folder)
+    }
+
     /// The folder with an administrator's certificate and profile.
     pub fn admin_folder(&self, name: &str) -> String {
         if name == self.admin {

@@ -51,6 +51,13 @@ pub fn write_successor(
         )));
     }
 
+    if hosts.is_empty() && old.has_mixed_places() {
+        return Err(usage(
+            "only some of these nodes are installed on hosts, as when a stand-in has grown, and \
+             `consigner restore` cannot reach the others. Name all hosts of the new cluster with --host",
+        ));
+    }
+
     let mut plan = old.clone();
     plan.cluster_id = random_hex::<16>()?.to_string();
     shared::read_settings(&mut plan, dir)?;

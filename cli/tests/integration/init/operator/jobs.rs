@@ -2,7 +2,7 @@
 
 use super::Operator;
 use super::fault::{Fault, Lie};
-use crate::init::threshold::life::printed_commands;
+use crate::init::threshold::life::{printed_commands, restore_by_hand};
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
 use consigner_testkit::wait::until;
@@ -117,13 +117,14 @@ impl Operator {
         self.in_backup = self.here.clone();
     }
 
-    /// Returns the steps that `init restore` prints.
+    /// Returns the steps of a restore by hand.
     async fn lose_cluster(&mut self) -> String {
         for id in self.nodes.values() {
             self.cluster.kill(&format!("node{id}"));
         }
         self.cluster.site.shell("mv cluster lost");
-        let mut steps = self.must("init restore --dir lost --to cluster").await;
+        self.must("init restore --dir lost --to cluster").await;
+        let mut steps = restore_by_hand(&self.cluster.site, "cluster");
         for key in &self.in_backup - &self.here {
             steps = steps.replace(
                 "--resume-at-epoch",

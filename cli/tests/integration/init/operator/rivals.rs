@@ -2,7 +2,7 @@
 //! still runs, a return beside a replacement, and a restore beside a site that was only out of reach.
 
 use crate::init::beacon::Beacon;
-use crate::init::threshold::life::printed_commands;
+use crate::init::threshold::life::{printed_commands, restore_by_hand};
 use crate::init::watched::{RESUME, Watched};
 use consigner_base::time::now_ms;
 use consigner_client::ClusterClient;
@@ -258,7 +258,8 @@ impl Story {
             hosts.join(",")
         );
 
-        for line in printed_commands(&cluster.site.ends(0, &line)) {
+        cluster.site.ends(0, &line);
+        for line in printed_commands(&restore_by_hand(&cluster.site, "restored")) {
             let site = &self.watched.cluster.site;
             if let Some(path) = line.strip_prefix("run --config restored/") {
                 let (node, _) = path.split_once('/').unwrap();

@@ -125,7 +125,10 @@ fn marks_lists_and_names_follow_every_change() {
     assert_says(&config(), &[r#"threshold: {admins: ["second"]}"#]);
 
     let restored = site.ends(0, "init restore --dir cluster --to restored");
-    assert_says(&restored, &["consigner keys repair"]);
+    assert_says(
+        &restored,
+        &["consigner restore --dir restored --from validator_keys"],
+    );
     assert_eq!(listed(&site, "restored/admins/second"), "node1 node5 node6");
 }
 

@@ -1,7 +1,8 @@
 //! The rare events of a cluster's life, by the commands that `init` prints for them.
 
 use super::cluster::{Cluster, IMPORT};
-use crate::init::site::assert_says;
+use crate::init::site::{Site, assert_says};
+use consigner_directory::plan::{Node, Plan};
 
 /// The printed commands, with the test's files in place of the operator's.
 pub fn printed_commands(steps: &str) -> impl Iterator<Item = String> {
@@ -16,6 +17,41 @@ pub fn printed_commands(steps: &str) -> impl Iterator<Item = String> {
         .replace("cluster restore", "cluster restore --yes")
         .replace("keys repair", "keys repair --yes")
     })
+}
+
+/// The commands of "Restore by hand" in the manual, for a directory of `init restore`, as `init` prints steps.
+pub fn restore_by_hand(site: &Site, dir: &str) -> String {
+    let plan = Plan::read(&site.path(dir)).unwrap();
+    let config = |id: u64| format!("--config {dir}/node{id}/consigner.yaml");
+    let (first, others) = plan.nodes.split_first().unwrap();
+
+    let sources = "--backup BACKUP --passphrase-file PASSPHRASE";
+    let mut commands = vec![
+        format!(
+            "cluster restore {} {sources} --resume-at-epoch now",
+            config(first.id)
+        ),
+        format!("run {}", config(first.id)),
+        format!("cluster status --dir {dir}"),
+    ];
+    for Node { id, host, .. } in others {
+        let peer_addr = host.peer_addr();
+        commands.extend([
+            format!("cluster join-token --dir {dir} --id {id} --to {dir}/node{id}/join-token"),
+            format!("run {}", config(*id)),
+            format!("cluster add --dir {dir} --id {id} --peer-addr {peer_addr} --wait 2m"),
+        ]);
+    }
+    if plan.has_threshold_keys {
+        commands.push(format!(
+            "keys repair --dir {dir} --web3signer-config keys --old-holders-stopped"
+        ));
+    }
+    commands
+        .iter()
+        .map(|line| format!("  consigner {line}\n"))
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 pub fn follow(cluster: &mut Cluster, steps: &str) {
@@ -71,9 +107,10 @@ async fn shares_follow_a_new_master_key_a_wiped_host_and_a_restore() {
         cluster.kill(node);
     }
     std::fs::rename(cluster.site.path("cluster"), cluster.site.path("lost")).unwrap();
-    let steps = cluster.site.ends(0, "init restore --dir lost --to cluster");
+    cluster.site.ends(0, "init restore --dir lost --to cluster");
+    let steps = restore_by_hand(&cluster.site, "cluster");
     let (restore, rest) = steps.split_once("  consigner cluster status").unwrap();
-    let (join, import) = rest.split_once("A backup has no shares").unwrap();
+    let (join, import) = rest.split_at(rest.find("  consigner keys repair").unwrap());
     // Only this file knows of the vote that came after the backup.
     cluster.site.shell("mkdir -m 700 cluster/node2/data; cp -p lost/node2/data/keyholder-watermarks cluster/node2/data");
     follow(&mut cluster, restore);
