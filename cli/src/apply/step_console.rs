@@ -7,8 +7,8 @@ use crate::console::{Results, Terminal};
 use crate::keys::print_import_report;
 use crate::output;
 use consigner_client::job::JobResult;
-use consigner_cluster::Notice;
 use consigner_hosts::{StepConsole, StepResult};
+use consigner_operator_cluster::Notice;
 use consigner_operator_keys::{Console, Event, Question};
 
 pub(crate) struct StepTerminal {

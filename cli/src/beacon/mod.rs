@@ -4,7 +4,7 @@
 pub(crate) mod exits;
 
 use clap::Args;
-use consigner_cluster::beacons::Justification;
+use consigner_operator_cluster::beacons::Justification;
 
 pub(crate) const HOW_TO_NAME: &str =
     "name yours once with `consigner init update --beacon-url`, or in CONSIGNER_BEACON_URL";

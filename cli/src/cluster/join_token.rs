@@ -8,7 +8,7 @@ use crate::progress::format_duration;
 use clap::Args;
 use consigner_base::time::format_ms;
 use consigner_client::ClusterClient;
-use consigner_cluster::members::{create_join_token, revoke_join_token};
+use consigner_operator_cluster::members::{create_join_token, revoke_join_token};
 use consigner_wire::{Data, JoinTokenEntry, NewJoinToken, path};
 use serde_json::json;
 use std::path::{Path, PathBuf};

@@ -6,8 +6,8 @@ use crate::durations::parse_seconds;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
-use consigner_cluster::members::{self, Change, Terms};
 use consigner_node::config::values;
+use consigner_operator_cluster::members::{self, Change, Terms};
 use consigner_wire::{
     MemberIds, MembershipChange, MoveMember, NewMember, PromoteMembers, ReplaceMember,
 };

@@ -2,7 +2,7 @@
 
 use crate::console::warn_of_database;
 use crate::output;
-use consigner_cluster::Notice;
+use consigner_operator_cluster::Notice;
 use consigner_restore::Notice as RestoreNotice;
 
 pub(crate) fn notify(notice: Notice) {

@@ -9,7 +9,7 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::{self, escaped};
 use clap::Args;
 use consigner_client::together::resume::Outcome;
-use consigner_cluster::resume::{ResumeRequest, Resumption, resume};
+use consigner_operator_cluster::resume::{ResumeRequest, Resumption, resume};
 use consigner_status::{HoldsStatus, ResumeAt};
 use consigner_wire::Resumed;
 use serde_json::json;

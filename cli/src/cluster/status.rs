@@ -12,7 +12,7 @@ use consigner_base::time;
 use consigner_client::admin::{self, Endpoint};
 use consigner_client::job::failed;
 use consigner_client::{CallError, ClusterClient};
-use consigner_cluster::health::{
+use consigner_operator_cluster::health::{
     POLL_INTERVAL, Status, fetch_overview, is_healthy, poll_until_healthy,
 };
 use consigner_wire::cluster_health::{ClusterHealth, MemberHealth, Readiness, failed_sealers};

@@ -9,7 +9,7 @@ use super::report::{CheckResult, Finding};
 use consigner_base::error::one_line;
 use consigner_client::keyholder::{Visit, show, visit_all};
 use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
-use consigner_cluster::beacons::answered_at;
+use consigner_operator_cluster::beacons::answered_at;
 use consigner_operator_keys::trust::Trust;
 use consigner_wire::cluster_health::ClusterHealth;
 use consigner_wire::{ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path};

@@ -254,27 +254,31 @@ fn only_the_top_layer_of_raft_names_the_cluster() {
 
 /// The modules that decide about keys, with their submodules.
 const DECIDING: &[&str] = &[
-    "hosts::restore::act",
     "cli::beacon",
-    "cli::cluster::needed_holder",
-    "cli::cluster::resume",
-    "cli::cluster::status::holders",
     "cli::history",
     "cli::keys",
+    "operator-cluster::beacons",
+    "operator-cluster::health::holders",
+    "operator-cluster::members::holders",
+    "operator-cluster::resume",
+    "operator-keys",
+    "restore::act",
 ];
 
 /// Those among them that ask one node, and why that lets no key sign.
 const ASKING_ONE_NODE: &[&str] = &[
-    // Only with whole keys, for the time.
-    "cli::beacon::chain",
     // It shows each node's records under that node's name.
     "cli::history::explain",
     // Each holder signs only the exits of its own list.
     "cli::keys::exit::cluster",
     // It only reports when the listed keys have last attested.
     "cli::keys::idle",
-    // It changes how each host seals what it has.
+    // It checks that the directory's new master key has reached the nodes.
     "cli::keys::rewrap",
+    // Only with whole keys, for the time.
+    "operator-cluster::beacons::chain",
+    // It changes how each host seals what it has.
+    "operator-keys::rewrap",
 ];
 
 /// The functions of the client's `keys` that go to all holders.
@@ -335,4 +339,36 @@ fn commands_that_decide_about_keys_see_only_what_the_hosts_say_together() {
         ASKING_ONE_NODE,
         "ask through consigner_client::together"
     );
+}
+
+#[test]
+fn the_operators_jobs_print_nothing_and_never_run_this_program() {
+    let metadata = metadata();
+    let crates = crates(&metadata);
+    let operator = metadata.workspace_root.join("operator");
+    let forbidden = [
+        "print!",
+        "println!",
+        "stdout()",
+        "stderr()",
+        "logging::",
+        "tracing::",
+        "current_exe",
+        "/proc/self/exe",
+    ];
+
+    let mut checked = 0;
+    for (module, code) in sources() {
+        if crates[&module[0]].manifest_path.starts_with(&operator) {
+            checked += 1;
+            let found = forbidden.iter().find(|word| code.contains(**word));
+            assert_eq!(
+                found,
+                None,
+                "{}: return it to cli, or call the job",
+                module.join("::")
+            );
+        }
+    }
+    assert!(checked > 0, "the crates have moved");
 }

@@ -9,16 +9,16 @@ use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
 use consigner_client::job::JobError;
-use consigner_cluster::Notice;
-use consigner_cluster::form::{FormRequest, Formed, form};
-use consigner_cluster::health::{Status, poll_until_healthy};
-use consigner_cluster::members::{self, Change, Terms};
-use consigner_cluster::policy::FirstPolicy;
-use consigner_cluster::resume::{ResumeRequest, Resumption, resume};
 use consigner_directory::goal::Goal;
 use consigner_directory::{
     admin_client, admin_profile, batch, has_declined_policy, note_formed, read_profile,
 };
+use consigner_operator_cluster::Notice;
+use consigner_operator_cluster::form::{FormRequest, Formed, form};
+use consigner_operator_cluster::health::{Status, poll_until_healthy};
+use consigner_operator_cluster::members::{self, Change, Terms};
+use consigner_operator_cluster::policy::FirstPolicy;
+use consigner_operator_cluster::resume::{ResumeRequest, Resumption, resume};
 use consigner_operator_keys::import::{ImportReport, ImportRequest, import};
 use consigner_operator_keys::interrupt;
 use consigner_wire::{MembershipChange, NewJoinToken, NewMember, ReplaceMember};

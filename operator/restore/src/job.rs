@@ -1,10 +1,10 @@
 //! What a restore is to do: the directory, and the flags of this run.
 
 use crate::backup::Backup;
-use consigner_cluster::resume::ResumeRequest;
 use consigner_directory::goal::{Goal, Node};
 use consigner_directory::restore_record::{Record, Stage, Told};
 use consigner_hosts::options::Orders;
+use consigner_operator_cluster::resume::ResumeRequest;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::ClusterId;
 use std::collections::BTreeSet;

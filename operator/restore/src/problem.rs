@@ -184,5 +184,5 @@ pub enum Notice {
     SkippedDatabase(PathBuf),
     /// No source holds this key, which is named as deleted.
     UnknownDeletedKey(PublicKey),
-    Policy(consigner_cluster::Notice),
+    Policy(consigner_operator_cluster::Notice),
 }

@@ -13,9 +13,9 @@ use crate::step::{Action, Step};
 use crate::survey::survey;
 use consigner_base::bail;
 use consigner_base::error::Error;
-use consigner_cluster::health::is_healthy;
 use consigner_directory::restore_record::{FINISHED, Record, STARTED, Stage, Told, write_file};
 use consigner_hosts::{StepResult, Tools, await_health};
+use consigner_operator_cluster::health::is_healthy;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -7,8 +7,8 @@ use crate::overview::join_escaped;
 use consigner_base::host;
 use consigner_client::job::usage;
 use consigner_client::{CallError, ClusterClient, retry};
-use consigner_cluster::health::{POLL_INTERVAL, Status, fetch_with_verdict};
 use consigner_hosts::cluster::Cluster;
+use consigner_operator_cluster::health::{POLL_INTERVAL, Status, fetch_with_verdict};
 use serde_json::json;
 use std::time::Instant;
 

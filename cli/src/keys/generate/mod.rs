@@ -20,11 +20,11 @@ use consigner_base::durable;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time::now_secs;
 use consigner_client::job::{failed, usage};
-use consigner_cluster::beacons::Beacons;
 use consigner_keys::generate::{
     ValidatorKeys, deposit_data_file_name, deposit_data_json, keystore_file_name, write_private,
 };
 use consigner_keys::keystore::{Kdf, Password};
+use consigner_operator_cluster::beacons::Beacons;
 use consigner_operator_keys::import::{BATCH, Importer, SendError};
 use consigner_operator_keys::trust::Encryption;
 use consigner_rules::PublicKey;
