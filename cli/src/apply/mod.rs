@@ -4,6 +4,7 @@ mod login;
 mod repair_flags;
 mod report;
 mod step_console;
+pub(crate) mod words;
 
 pub(crate) use login::LoginArgs;
 pub(crate) use repair_flags::RepairFlags;
@@ -17,12 +18,15 @@ use clap::{Args, ValueEnum};
 use consigner_client::job::{JobError, failed, usage};
 use consigner_directory::goal::{Goal, LOCALHOST, Service};
 use consigner_directory::{Directory, admin_client, pending};
+use consigner_hosts::findings::Refusal;
 use consigner_hosts::options::{Orders, Repair, Scope};
 use consigner_hosts::package::{Build, Package};
+use consigner_hosts::plan::Step;
 use consigner_hosts::{Outcome, Stop, Tools};
-use report::Terminal;
+use report::{Summary, Terminal};
 use std::path::PathBuf;
 use std::time::Duration;
+use words::{describe_refusal, describe_remarks};
 
 /// `consigner apply`.
 #[derive(Debug, Args)]
@@ -109,23 +113,20 @@ const GOES_ON: &str = "You can repeat the command; it goes on from there";
 /// Runs the command.
 pub async fn main(args: ApplyArgs) -> CommandResult {
     crate::keys::harden_or_warn();
-    let mut outcome = Outcome::default();
-    let result = apply(&args, &mut outcome).await;
+    let mut summary = Summary::default();
+    let result = apply(&args, &mut summary).await;
     if args.json {
-        report::print_json(&outcome, &result);
+        report::print_json(&summary, &result);
     } else if let Ok(exit) = result {
-        report::print(&outcome, exit);
-    } else if !outcome.done.is_empty() {
+        report::print(&summary, exit);
+    } else if !summary.done.is_empty() {
         // A repeated run does not tell of a finished step again.
-        output::line(&join_escaped(&section(
-            "For you to do:",
-            &outcome.rest.notes,
-        )));
+        output::line(&join_escaped(&section("For you to do:", &summary.notes)));
     }
     result
 }
 
-async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
+async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
     let directory = Directory::open(&args.dir)?;
     let mut goal = directory.goal()?;
     let skips_this_machine = args
@@ -157,40 +158,65 @@ async fn apply(args: &ApplyArgs, outcome: &mut Outcome) -> CommandResult {
     let mut terminal = Terminal {
         yes: args.yes,
         json: args.json,
+        goal: &goal,
         answer: Ok(()),
     };
-    *outcome = consigner_hosts::run(&tools, goal, orders, args.dry_run, &mut terminal).await;
+    let Outcome { done, rest, stop } =
+        consigner_hosts::run(&tools, goal.clone(), orders, args.dry_run, &mut terminal).await;
+    *summary = Summary {
+        done,
+        planned: rest.steps,
+        left: describe_remarks(&rest.left, &goal),
+        notes: describe_remarks(&rest.notes, &goal),
+    };
     terminal.answer?;
-    if let Some(stop) = &outcome.stop {
-        return Err(explain_stop(stop, !outcome.done.is_empty()));
+    if let Some(stop) = &stop {
+        return Err(explain_stop(stop, &goal, !summary.done.is_empty()));
     }
 
-    outcome.rest.left.extend(lacks_timer.map(|error| {
+    summary.left.extend(lacks_timer.map(|error| {
         format!("daily backups are not set up: {error}. To leave them as they are, add --skip {LOCALHOST}")
     }));
     if !args.dry_run {
-        pending::clear(
-            &args.dir,
-            outcome.rest.misses_files,
-            outcome.rest.misses_settings,
-        )?;
+        pending::clear(&args.dir, rest.misses_files, rest.misses_settings)?;
     }
-    if !outcome.done.is_empty() {
-        outcome.rest.notes.extend(reminders(args, &directory));
+    if !summary.done.is_empty() {
+        summary.notes.extend(reminders(args, &directory));
     }
-    Ok(if outcome.rest.left.is_empty() {
+    Ok(if summary.left.is_empty() {
         Exit::Done
     } else {
         Exit::Partly
     })
 }
 
-fn explain_stop(stop: &Stop, has_acted: bool) -> JobError {
+fn explain_stop(stop: &Stop, goal: &Goal, has_acted: bool) -> JobError {
+    let at_step = |step: &Step, reason: &str| {
+        stopped(
+            &format!(
+                "stopped at this step for {}: {step}\n{reason}",
+                step.place()
+            ),
+            true,
+        )
+    };
     match stop {
         Stop::NotApproved => failed(UNCHANGED),
-        Stop::Usage(reason) => usage(reason),
-        Stop::Refused(reason) => stopped(reason, has_acted),
-        Stop::Failed(reason) => stopped(reason, true),
+        Stop::Refused(refusal @ Refusal::NoKeystores) => usage(describe_refusal(refusal, goal)),
+        Stop::Refused(refusal) => stopped(&describe_refusal(refusal, goal), has_acted),
+        Stop::Locked(host) => {
+            let reason = format!(
+                "another `consigner apply` is at work on {host}. Wait for it, and then use its \
+                 copy of the directory. The lock of a run that was cut off ends within a minute"
+            );
+            stopped(&reason, has_acted)
+        }
+        Stop::StepFailed(step, error) => at_step(step, &error.to_string()),
+        Stop::StepUndone(step) => at_step(
+            step,
+            "it was done, and is due again. Does another tool manage these machines?",
+        ),
+        Stop::Failed(error) => stopped(&error.to_string(), true),
     }
 }
 

@@ -1,24 +1,39 @@
 //! Shows the plan, the progress and the result of `consigner apply`.
 
+use super::words::describe_remarks;
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::overview::join_escaped;
+use consigner_directory::goal::Goal;
+use consigner_hosts::Operator;
 use consigner_hosts::plan::{Plan, Step};
-use consigner_hosts::{Operator, Outcome};
 use serde_json::json;
 
-pub(super) struct Terminal {
+/// What a run has done and has left, in words.
+#[derive(Default)]
+pub(super) struct Summary {
+    pub done: Vec<Step>,
+    pub planned: Vec<Step>,
+    pub left: Vec<String>,
+    pub notes: Vec<String>,
+}
+
+pub(super) struct Terminal<'a> {
+    pub goal: &'a Goal,
     pub yes: bool,
     pub json: bool,
     /// The answer to the last question.
     pub answer: CommandResult<()>,
 }
 
-impl Operator for Terminal {
+impl Operator for Terminal<'_> {
     fn approves(&mut self, plan: &Plan) -> bool {
         let mut lines = steps_by_host(&plan.steps);
-        lines.extend(section("This cannot be done now:", &plan.left));
+        lines.extend(section(
+            "This cannot be done now:",
+            &describe_remarks(&plan.left, self.goal),
+        ));
         let text = join_escaped(&lines);
         if !self.json {
             output::line(&format!("{text}\n"));
@@ -38,22 +53,21 @@ impl Operator for Terminal {
     }
 }
 
-pub(super) fn print_json(outcome: &Outcome, result: &CommandResult) {
-    let Outcome { done, rest, .. } = outcome;
+pub(super) fn print_json(summary: &Summary, result: &CommandResult) {
     output::json(&json!({
-        "changed": !done.is_empty(),
-        "done": done,
-        "planned": rest.steps,
-        "left": rest.left,
-        "notes": rest.notes,
+        "changed": !summary.done.is_empty(),
+        "done": summary.done,
+        "planned": summary.planned,
+        "left": summary.left,
+        "notes": summary.notes,
         "error": result.as_ref().err().map(ToString::to_string),
     }));
 }
 
-pub(super) fn print(Outcome { done, rest, .. }: &Outcome, exit: Exit) {
-    let mut lines = steps_by_host(&rest.steps);
-    let verdict = match (done.is_empty(), exit == Exit::Done) {
-        _ if !rest.steps.is_empty() => "Nothing was changed, because of --dry-run.",
+pub(super) fn print(summary: &Summary, exit: Exit) {
+    let mut lines = steps_by_host(&summary.planned);
+    let verdict = match (summary.done.is_empty(), exit == Exit::Done) {
+        _ if !summary.planned.is_empty() => "Nothing was changed, because of --dry-run.",
         (true, true) => "Nothing to do.",
         (true, false) => "Nothing was changed.",
         (false, true) => "Done.",
@@ -62,9 +76,9 @@ pub(super) fn print(Outcome { done, rest, .. }: &Outcome, exit: Exit) {
     lines.push(verdict.to_owned());
     lines.extend(section(
         "Repeat this command once you have dealt with the rest:",
-        &rest.left,
+        &summary.left,
     ));
-    lines.extend(section("For you to do:", &rest.notes));
+    lines.extend(section("For you to do:", &summary.notes));
     output::line(&join_escaped(&lines));
 }
 

@@ -1,5 +1,6 @@
 //! Words the problems and warnings of `consigner restore`, each with its way out.
 
+use crate::apply::words::describe_remark;
 use crate::output::shell_path;
 use consigner_base::error::Error;
 use consigner_directory::restore_record::RECORD_FILE;
@@ -25,7 +26,8 @@ pub(super) fn describe_problem(problem: &Problem, job: &Job) -> String {
     let other_hosts = format!("{start_again}, with --host for other hosts");
     match problem {
         Problem::Failed(error) => error.to_string(),
-        Problem::Client(left) => left.clone(),
+        Problem::Client(remark) => describe_remark(remark, &job.goal),
+        Problem::ClientStepFailed(step, error) => format!("{}: {step}: {error}", step.place()),
 
         Problem::UnknownIgnoredHost { hosts } => format!(
             "--ignore-disk takes one of these hosts: {}",

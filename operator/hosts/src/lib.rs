@@ -12,6 +12,7 @@
 pub mod act;
 pub mod cluster;
 pub mod facts;
+pub mod findings;
 pub mod options;
 pub mod package;
 pub mod plan;

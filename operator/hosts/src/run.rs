@@ -2,8 +2,9 @@
 
 use crate::act::Actor;
 use crate::facts::Facts;
+use crate::findings::{Refusal, Remark};
 use crate::options::{Orders, Repair, Scope};
-use crate::plan::{self, Action, Plan, Refusal, Step};
+use crate::plan::{self, Action, Plan, Step};
 use crate::remote::Lock;
 use crate::survey::{SETTLE_TIME, survey};
 use crate::tools::{Tools, await_health};
@@ -38,23 +39,24 @@ pub struct Outcome {
 /// Why a run has ended early.
 pub enum Stop {
     NotApproved,
-    Usage(String),
-    Refused(String),
-    Failed(String),
+    Refused(Refusal),
+    /// Another run has the lock of this host.
+    Locked(String),
+    StepFailed(Box<Step>, Error),
+    /// A step was done, and a later survey finds it due again.
+    StepUndone(Box<Step>),
+    Failed(Error),
 }
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        Self::Failed(error.to_string())
+        Self::Failed(error)
     }
 }
 
 impl From<Refusal> for Stop {
     fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Facts(reason) => Self::Refused(reason),
-            Refusal::NoKeystores => Self::Usage(refusal.to_string()),
-        }
+        Self::Refused(refusal)
     }
 }
 
@@ -92,7 +94,7 @@ struct Run<'a> {
     /// The services that this run goes on without.
     failed: BTreeMap<Service, Error>,
     locks: Option<BTreeMap<Service, Lock>>,
-    notes: Vec<String>,
+    notes: Vec<Remark>,
     outcome: Outcome,
 }
 
@@ -111,10 +113,7 @@ impl Run<'_> {
                 return self.conclude(&facts).await;
             }
             if let Some(step) = rest.steps.iter().find(|step| done.contains(step)) {
-                return Err(failure(
-                    step,
-                    "it was done, and is due again. Does another tool manage these machines?",
-                ));
+                return Err(Stop::StepUndone(Box::new(step.clone())));
             }
 
             if rest.steps.iter().all(|step| approved.contains(step)) {
@@ -177,11 +176,7 @@ impl Run<'_> {
             match self.tools.login.lock(&target.host).await {
                 Ok(Some(lock)) => drop(locks.insert(service.clone(), lock)),
                 Ok(None) => {
-                    return Err(Stop::Refused(format!(
-                        "another `consigner apply` is at work on {}. Wait for it, and then use its \
-                         copy of the directory. The lock of a run that was cut off ends within a minute",
-                        target.host
-                    )));
+                    return Err(Stop::Locked(target.host.clone()));
                 }
                 Err(error) => drop(self.failed.insert(service.clone(), error)),
             }
@@ -209,9 +204,9 @@ impl Run<'_> {
                 notes: &mut self.notes,
             };
             if let Err(error) = actor.take(&step).await {
-                let service = step
-                    .dispensable_service()
-                    .ok_or_else(|| failure(&step, &error))?;
+                let Some(service) = step.dispensable_service() else {
+                    return Err(Stop::StepFailed(Box::new(step), error));
+                };
                 self.failed.insert(service, error);
                 return Ok(());
             }
@@ -266,11 +261,7 @@ impl Run<'_> {
             return Ok(());
         }
 
-        self.notes.push(format!(
-            "Node {id} must never run again: discard older snapshots of all hosts. \
-             Revoke its access to KMS or Vault, and its certificates with `consigner init \
-             update --revoke node{id}`"
-        ));
+        self.notes.push(Remark::Gone(id));
         durable::create(&mark, b"", PUBLIC).with_context(|| write_error_context(&mark))
     }
 
@@ -305,16 +296,7 @@ impl Run<'_> {
             ),
             Err(error) => error.to_string(),
         };
-        left.push(format!(
-            "see `consigner cluster status`, which says: {complaint}"
-        ));
+        left.push(Remark::Unhealthy(complaint));
         Ok(())
     }
-}
-
-fn failure(step: &Step, reason: impl std::fmt::Display) -> Stop {
-    let place = step.place();
-    Stop::Failed(format!(
-        "stopped at this step for {place}: {step}\n{reason}"
-    ))
 }

@@ -248,10 +248,8 @@ impl<S: Site> Restorer<'_, S> {
                 && let Err(error) = actor.take(step).await
             {
                 failed.push(step.dispensable_service());
-                self.left.push(Problem::Client(format!(
-                    "{}: {step}: {error}",
-                    step.place()
-                )));
+                self.left
+                    .push(Problem::ClientStepFailed(Box::new(step.clone()), error));
             }
         }
     }

@@ -1,6 +1,8 @@
 //! What a restore has to tell the operator. The command line words it, and names the way out.
 
 use consigner_base::error::Error;
+use consigner_hosts::findings::Remark;
+use consigner_hosts::plan::Step;
 use consigner_keys::secret_file::SecretVariant;
 use consigner_rules::PublicKey;
 use consigner_rules::primitives::ClusterId;
@@ -103,8 +105,9 @@ pub enum Problem {
         key: PublicKey,
         origin: Origin,
     },
-    /// What is left of bringing the clients' machines up to date, as `consigner apply` says it.
-    Client(String),
+    /// What is left of bringing the clients' machines up to date.
+    Client(Remark),
+    ClientStepFailed(Box<Step>, Error),
 
     // Going back.
     TooLateToGoBack,

@@ -8,6 +8,7 @@ pub use secrets::seal_spare_copies;
 
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
+use crate::findings::Remark;
 use crate::options::Orders;
 use crate::plan::sealing::{Keeping, key_files, why_stuck};
 use crate::plan::{Action, Delivery, Step};
@@ -35,7 +36,7 @@ pub struct Actor<'a> {
     pub orders: &'a Orders,
     pub facts: &'a Facts,
     /// What the steps have left for the operator.
-    pub notes: &'a mut Vec<String>,
+    pub notes: &'a mut Vec<Remark>,
 }
 
 type Files<'a> = Vec<(&'a str, &'a [u8])>;
@@ -202,10 +203,10 @@ impl Actor<'_> {
                 .map(drop)
         };
         if stop.await.is_err() {
-            self.notes.push(format!(
-                "Node {id} could not be stopped. If {host} runs, or ever returns, run `systemctl disable --now \
-                 consigner` there"
-            ));
+            self.notes.push(Remark::NotStopped {
+                node: id,
+                host: host.to_owned(),
+            });
         }
     }
 

@@ -2,20 +2,15 @@
 
 use super::{Actor, Entry, pack};
 use crate::facts::Found;
+use crate::findings::Remark;
 use crate::plan::Delivery;
 use crate::plan::erasure::Erasure;
 use crate::plan::sealing::{Disposal, spare_copies};
-use crate::remote::{LONG_TASK_TIMEOUT, Login, OLD_FILES};
+use crate::remote::{LONG_TASK_TIMEOUT, Login};
 use crate::survey::look_at;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_base::output::shell_path;
-use consigner_directory::goal::{
-    Goal, KEYHOLDER_FOLDER, KEYHOLDER_KEY, MASTER_KEY, NO_MEMBER, Service,
-};
-
-/// How many kept files a note names.
-const NAMED_MAX: usize = 10;
+use consigner_directory::goal::{Goal, KEYHOLDER_FOLDER, KEYHOLDER_KEY, MASTER_KEY, Service};
 
 /// Seals or erases the plain copies of the master keys that nothing on `host` reads.
 pub async fn seal_spare_copies(login: &Login, goal: &Goal, host: &str) -> Result<()> {
@@ -83,21 +78,16 @@ impl Actor<'_> {
 
         match self.erase_files(id, host).await {
             Ok(kept) if kept.is_empty() => {}
-            Ok(mut kept) => {
-                let more = kept.len().saturating_sub(NAMED_MAX);
-                kept.truncate(NAMED_MAX);
-                kept.extend((more > 0).then(|| format!("and {more} more")));
-                self.notes.push(format!(
-                    "Of node {id} on {host}, these may be the only copies, and were not erased: {}. \
-                     Save what you need from {OLD_FILES} and {KEYHOLDER_FOLDER} there, and erase them",
-                    kept.join(", ")
-                ));
-            }
-            Err(error) => self.notes.push(format!(
-                "Node {id} may still have its secrets on {host}: {error}. Destroy that disk. Or, once \
-                 the host answers without a password for sudo, delete {}, and repeat this",
-                shell_path(&self.goal.dir.join(format!("node{id}/{NO_MEMBER}")))
-            )),
+            Ok(files) => self.notes.push(Remark::OnlyCopies {
+                node: id,
+                host: host.to_owned(),
+                files,
+            }),
+            Err(error) => self.notes.push(Remark::NotErased {
+                node: id,
+                host: host.to_owned(),
+                error,
+            }),
         }
         Ok(())
     }

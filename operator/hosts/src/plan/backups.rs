@@ -3,9 +3,8 @@
 use super::guards::common_name;
 use super::{Action, Planner};
 use crate::facts::{Found, State};
+use crate::findings::{BackupObstacle, Remark};
 use consigner_directory::goal::{BACKUP_PASSPHRASE, Service, Target};
-
-const TO_DO_WITHOUT: &str = "If another machine takes the backups, add --skip localhost";
 
 impl Planner<'_> {
     /// Whether the directory's timer may take the folder: it is empty, or has what this directory
@@ -33,8 +32,8 @@ impl Planner<'_> {
         if !self.is_ours(service, target, found) {
             return self.report_other_timer(service);
         }
-        if let Some(obstacle) = self.obstacle_to_backups(service, target, found) {
-            return self.lack_backups(&obstacle);
+        if let Some(obstacle) = obstacle_to_backups(target, found) {
+            return self.lack_backups(service, obstacle);
         }
         if !self.has_nodes() {
             return;
@@ -49,57 +48,33 @@ impl Planner<'_> {
         }
     }
 
-    fn obstacle_to_backups(
-        &self,
-        service: &Service,
-        target: &Target,
-        found: &Found,
-    ) -> Option<String> {
-        if found.program.is_none() {
-            return Some("install Consigner's package on this machine too".to_owned());
-        }
-
-        let passphrase = target.files.get(BACKUP_PASSPHRASE)?;
-        let is_unusable = found.has(BACKUP_PASSPHRASE)
-            && !found.has_content(BACKUP_PASSPHRASE, b"")
-            && !found.has_content(BACKUP_PASSPHRASE, &passphrase.content);
-        is_unusable.then(|| {
-            format!(
-                "{}/{BACKUP_PASSPHRASE} differs from {}/{BACKUP_PASSPHRASE}, and earlier backups may \
-                 need it. Copy it into the directory, or move it into your safe",
-                service.folder(),
-                self.dir
-            )
-        })
-    }
-
     fn report_other_timer(&mut self, service: &Service) {
-        let folder = service.folder();
         let reached = self.reached();
         if reached
             .iter()
             .any(|(it, ..)| matches!(it, Service::BackupTimer(_)))
         {
-            return self.plan.notes.push(format!(
-                "The backup timer was set up by hand, so keep {folder}/{BACKUP_PASSPHRASE} in your safe too"
-            ));
+            return self.plan.notes.push(Remark::TimerByHand(service.clone()));
         }
-        self.lack_backups(&format!(
-            "{folder} belongs to another cluster. If that one needs no more backups, move the \
-             folder into your safe"
-        ));
+        self.lack_backups(service, BackupObstacle::ForeignFolder);
     }
 
-    fn lack_backups(&mut self, obstacle: &str) {
-        let text = format!("daily backups are not set up: {obstacle}. {TO_DO_WITHOUT}");
-        self.plan.left.push(text);
+    fn lack_backups(&mut self, timer: &Service, obstacle: BackupObstacle) {
+        self.plan.left.push(Remark::NoBackups {
+            timer: timer.clone(),
+            obstacle,
+        });
+    }
+}
+
+fn obstacle_to_backups(target: &Target, found: &Found) -> Option<BackupObstacle> {
+    if found.program.is_none() {
+        return Some(BackupObstacle::NoPackage);
     }
 
-    /// The way out for a timer whose machine, or whose first backup, has failed.
-    pub(super) fn advice_for_timer(&self, service: &Service) -> String {
-        match self.goal.backup_timer() {
-            Some(_) if matches!(service, Service::BackupTimer(_)) => format!(". {TO_DO_WITHOUT}"),
-            Some(_) | None => String::new(),
-        }
-    }
+    let passphrase = target.files.get(BACKUP_PASSPHRASE)?;
+    let is_other = found.has(BACKUP_PASSPHRASE)
+        && !found.has_content(BACKUP_PASSPHRASE, b"")
+        && !found.has_content(BACKUP_PASSPHRASE, &passphrase.content);
+    is_other.then_some(BackupObstacle::OtherPassphrase)
 }

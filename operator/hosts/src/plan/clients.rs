@@ -3,6 +3,7 @@
 use super::files::Differences;
 use super::{Action, Planner};
 use crate::facts::{Found, State};
+use crate::findings::Remark;
 use crate::options::Scope;
 use consigner_directory::goal::{BALANCER_SETTINGS, PROFILE, STARTED_FOR, Service, Target};
 
@@ -73,8 +74,8 @@ impl Planner<'_> {
         let host = &target.host;
         if found.program.is_none() && self.orders.package.is_none() {
             self.plan.misses_files = true;
-            let text = format!("{service} needs Consigner on {host}: add --package FILE");
-            return self.plan.left.push(text);
+            let remark = Remark::SidecarNeedsPackage(service.clone());
+            return self.plan.left.push(remark);
         }
 
         // A sidecar keeps to its first cluster for as long as it runs.
@@ -98,18 +99,16 @@ impl Planner<'_> {
                 },
             );
         } else if was_stopped {
-            self.plan.notes.push(format!(
-                "{service} does not run: `systemctl start consigner-connect` on {host} starts it"
-            ));
+            self.plan
+                .notes
+                .push(Remark::SidecarStopped(service.clone()));
         }
     }
 
     fn update_balancer(&mut self, target: &Target, found: &Found) {
         let host = &target.host;
         if found.program.is_none() {
-            return self.plan.left.push(format!(
-                "{host} has no HAProxy: install it there. For another balancer, add --skip {host}"
-            ));
+            return self.plan.left.push(Remark::NoHaproxy);
         }
         self.copy_files(&Service::Balancer, found);
 
@@ -120,9 +119,7 @@ impl Planner<'_> {
             let is_new = !found.has(&Service::Balancer.own_file("cert.pem"));
             self.on(host, Action::ConfigureBalancer { is_new });
         } else if found.state != State::Running {
-            self.plan.notes.push(format!(
-                "HAProxy does not run: `systemctl enable --now haproxy` on {host} starts it"
-            ));
+            self.plan.notes.push(Remark::HaproxyStopped);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Refuses a directory that is outdated, or that belongs to other machines than these.
 
-use super::{Planner, Verdict, refuse};
+use super::Planner;
 use crate::facts::Found;
+use crate::findings::{Evidence, Refusal};
 use consigner_base::pem;
 use consigner_directory::goal::{MASTER_KEY, Protection, Service, Target};
 use consigner_net::tls::{CertificateInfo, last_issued};
@@ -9,14 +10,10 @@ use consigner_safety::hosts::{GivenRevision, Occupant, Outdated};
 use std::path::Path;
 
 impl Planner<'_> {
-    pub(super) fn check_machines(&self) -> Verdict {
+    pub(super) fn check_machines(&self) -> Result<(), Refusal> {
         let cluster = &self.facts.cluster;
         if cluster.is_divided || cluster.ids.iter().any(|id| *id != self.goal.cluster) {
-            return refuse(format!(
-                "Another cluster runs on these hosts: see `consigner cluster status --dir {}`. {}",
-                self.dir,
-                self.other_directory()
-            ));
+            return Err(Refusal::AnotherCluster);
         }
 
         let reached = self.reached();
@@ -26,12 +23,9 @@ impl Planner<'_> {
         {
             let errors = self.facts.services.iter().filter_map(|(service, found)| {
                 let host = &self.goal.targets[service].host;
-                Some(format!("\n{host}: {}", found.as_ref().err()?))
+                Some((host.clone(), found.as_ref().err()?.clone()))
             });
-            return refuse(format!(
-                "no machine can be used:{}",
-                String::from_iter(errors)
-            ));
+            return Err(Refusal::NoMachine(errors.collect()));
         }
 
         for (service, target, found) in &reached {
@@ -43,13 +37,13 @@ impl Planner<'_> {
             } else {
                 self.check_client(service, target, found)?;
             }
-            self.check_program(service, target, found)?;
+            self.check_program(service, found)?;
         }
         self.check_protection_is_chosen()
     }
 
     /// Otherwise the upgraded cluster would surprise its operator by refusing the next import.
-    fn check_protection_is_chosen(&self) -> Verdict {
+    fn check_protection_is_chosen(&self) -> Result<(), Refusal> {
         let mut nodes = self
             .goal
             .nodes
@@ -60,13 +54,7 @@ impl Planner<'_> {
         if !upgrades || self.goal.protection != Protection::Unchosen {
             return Ok(());
         }
-        refuse(format!(
-            "On a public network, the new version needs beacon nodes, so that a silent key starts only \
-             once no other signer was seen with it. Run `consigner init update --dir {0} --beacon-url \
-             URL,...`, or go without by `consigner init update --dir {0} --no-doppelganger-protection`. \
-             Then repeat this",
-            self.dir
-        ))
+        Err(Refusal::ProtectionUnchosen)
     }
 
     /// Whether a sidecar, HAProxy or the timer was given its files by this directory, or by the one
@@ -93,18 +81,12 @@ impl Planner<'_> {
         *id == self.goal.cluster || self.goal.former_clusters.contains(id)
     }
 
-    fn other_directory(&self) -> String {
-        if self.goal.is_restore_unfinished {
-            format!(
-                "To restore this one in its place, run `consigner restore --dir {}`",
-                self.dir
-            )
-        } else {
-            "Use its directory, such as that of the restore".to_owned()
-        }
-    }
-
-    fn check_revision(&self, service: &Service, target: &Target, found: &Found) -> Verdict {
+    fn check_revision(
+        &self,
+        service: &Service,
+        target: &Target,
+        found: &Found,
+    ) -> Result<(), Refusal> {
         let ours = &self.goal.cluster;
         let revisions = &self.goal.revisions;
         let revision = found.revision(service);
@@ -121,93 +103,68 @@ impl Planner<'_> {
         };
         let newer_file = newer_file(target, found);
         let evidence = match given.outdates_copy(newer_file.is_some()) {
-            Some(Outdated::ByRevision) => {
-                revision.map(|given| format!("revision {} of another copy", given.number))
-            }
-            Some(Outdated::ByFile) => newer_file.map(|name| format!("a newer {name}")),
+            Some(Outdated::ByRevision) => revision.map(|given| Evidence::Revision(given.number)),
+            Some(Outdated::ByFile) => newer_file.cloned().map(Evidence::NewerFile),
             None => None,
         };
 
         match evidence {
-            Some(evidence) if !self.orders.overwrite => refuse(format!(
-                "{} is outdated: {service} on {} has {evidence}. Use the newest copy of the \
-                 directory.\nIf that is lost, make its changes again in this one, above all its \
-                 revocations, and run `consigner apply --dir {0} --overwrite` \
-                 (docs/reference/apply.md#if-the-newest-copy-is-lost)",
-                self.dir, target.host
-            )),
+            Some(evidence) if !self.orders.overwrite => Err(Refusal::OutdatedDirectory {
+                service: service.clone(),
+                evidence,
+            }),
             Some(_) | None => Ok(()),
         }
     }
 
-    fn check_node(&self, id: u64, target: &Target, found: &Found) -> Verdict {
-        let host = &target.host;
+    fn check_node(&self, id: u64, target: &Target, found: &Found) -> Result<(), Refusal> {
         match self.occupant(id) {
-            Occupant::Stranger => refuse(format!(
-                "{host} has a node of {}. {}. If that node is no longer needed, stop it, and move \
-                 /etc/consigner and its data away",
-                found
-                    .node()
-                    .map_or("an unknown cluster".to_owned(), |it| format!(
-                        "cluster {}",
-                        it.0
-                    )),
-                self.other_directory()
-            )),
+            Occupant::Stranger => Err(Refusal::ForeignNode {
+                node: id,
+                cluster: found.node().map(|(cluster, _)| cluster),
+            }),
             Occupant::Node(other) if self.goal.dismissed.contains_key(&other) => Ok(()),
-            Occupant::Node(other) if other != id => refuse(format!(
-                "{host} has node {other}, which node {id} does not replace. If that node is no \
-                 member, stop it and move /etc/consigner away. {}",
-                self.how_to_adopt(other)
-            )),
+            Occupant::Node(other) if other != id => {
+                Err(Refusal::UnreplacedNode { node: id, other })
+            }
             Occupant::Node(_) | Occupant::Nobody if has_other_master_key(target, found) => {
-                refuse(format!(
-                    "/etc/consigner/{MASTER_KEY} on {host} differs from this directory's, and may be \
-                     the only copy of a master key. Put the right one into both places"
-                ))
+                Err(Refusal::OtherMasterKey(id))
             }
             Occupant::Node(_) | Occupant::Nobody | Occupant::Remains | Occupant::Unknown => Ok(()),
         }
     }
 
-    pub(super) fn how_to_adopt(&self, id: u64) -> String {
-        format!(
-            "If this is the newest copy of the directory and node {id} belongs to the cluster, name \
-             it with `consigner init node --dir {} HOST --id {id} [--replaces ID]`",
-            self.dir
-        )
-    }
-
-    fn check_client(&self, service: &Service, target: &Target, found: &Found) -> Verdict {
+    fn check_client(
+        &self,
+        service: &Service,
+        target: &Target,
+        found: &Found,
+    ) -> Result<(), Refusal> {
         let key = service.own_file("key.pem");
         let is_taken = found.has(&key) && !found.has_content(&key, b"");
         if !is_taken || self.is_ours(service, target, found) {
             return Ok(());
         }
-        refuse(format!(
-            "{}/{} on {} belongs to another cluster. {}. To replace it, move that folder away",
-            service.folder(),
-            service.own_file(""),
-            target.host,
-            self.other_directory()
-        ))
+        Err(Refusal::ForeignClient(service.clone()))
     }
 
-    fn check_program(&self, service: &Service, target: &Target, found: &Found) -> Verdict {
+    fn check_program(&self, service: &Service, found: &Found) -> Result<(), Refusal> {
         let is_upgraded =
             matches!(service, Service::Node(_) | Service::Sidecar(_)) && self.needs_package(found);
         match &found.program {
-            Some(program) if is_upgraded && program.starts_with("/usr/local/") => refuse(format!(
-                "{program} on {} would hide the package's program. Remove it, or replace it \
-                 yourself and leave out --package",
-                target.host
-            )),
+            Some(program) if is_upgraded && program.starts_with("/usr/local/") => {
+                Err(Refusal::HiddenProgram {
+                    service: service.clone(),
+                    program: program.clone(),
+                })
+            }
             Some(_) | None => Ok(()),
         }
     }
 }
 
-/// The scripts of 0.3.0 and 0.4.0 leave no revision, but certificates and lists have dates.
+/// A certificate or a revocation list that was issued after the directory's. A machine that was set up by
+/// other means than `apply` records no revision, so these dates are the only evidence there.
 fn newer_file<'a>(target: &Target, found: &'a Found) -> Option<&'a String> {
     found.texts.keys().find(|name| {
         let installed = last_issued(found.text(name).as_bytes());

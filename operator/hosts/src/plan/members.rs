@@ -1,6 +1,7 @@
 //! The steps that form a cluster and change its members.
 
-use super::{Action, Planner, Refusal, Verdict, refuse};
+use super::{Action, Planner};
+use crate::findings::{NotFormed, Refusal, Remark};
 use crate::options::{Repair, Scope};
 use consigner_directory::goal::{NODE_SETTINGS, Node, Service};
 use consigner_directory::settings;
@@ -20,7 +21,7 @@ impl Planner<'_> {
         if !cluster.members.is_empty() {
             // An interrupted run may not have applied the first policy.
             if goal.formation == Formation::Forming {
-                self.order(Action::Form);
+                self.on_cluster(Action::Form);
             }
             return Ok(false);
         }
@@ -33,7 +34,7 @@ impl Planner<'_> {
             if founders.contains(&Founder::Silent) {
                 return Ok(false);
             }
-            return refuse(self.why_not_formed(&founders));
+            return Err(self.why_not_formed(&founders));
         }
 
         for (node, founder) in goal.nodes.iter().zip(founders) {
@@ -50,56 +51,41 @@ impl Planner<'_> {
             }
         }
         self.mend_failing_nodes();
-        self.order(Action::Form);
+        self.on_cluster(Action::Form);
         Ok(true)
     }
 
-    fn why_not_formed(&self, founders: &[Founder]) -> String {
-        let mut reasons = Vec::new();
-        for (node, founder) in self.goal.nodes.iter().zip(founders) {
-            let host = self.goal.host_of(node.id);
+    fn why_not_formed(&self, founders: &[Founder]) -> Refusal {
+        let goal = self.goal;
+        let mut unfit = Vec::new();
+        for (node, founder) in goal.nodes.iter().zip(founders) {
             match &self.facts.services[&Service::Node(node.id)] {
-                Err(error) => reasons.push(format!("{host} does not answer: {error}")),
-                Ok(_) if *founder == Founder::Doubtful => reasons.push(format!(
-                    "{host} has a node's data in {}. If that is no longer needed, move it away",
-                    self.goal.data_dir
-                )),
+                Err(error) => unfit.push((node.id, Some(error.clone()))),
+                Ok(_) if *founder == Founder::Doubtful => unfit.push((node.id, None)),
                 Ok(_) => {}
             }
         }
 
-        let dir = &self.dir;
-        let restore = format!("If it is lost, run `consigner init restore --dir {dir} --to NEW`");
-        reasons.push(if self.goal.is_restore_unfinished {
-            format!("a restored cluster is not formed: run `consigner restore --dir {dir}`")
-        } else if self.goal.nodes.iter().all(|it| it.joins) && self.goal.dismissed.values().any(Option::is_some) {
-            format!(
-                "no node of {dir} reports a cluster, and those that are to leave are not asked. Keep \
-                 one of them until the new nodes have joined: `consigner init update --dir {dir} \
-                 --cancel ID` takes a change back"
-            )
-        } else if self.goal.formation >= Formation::Forming {
-            format!(
-                "no host reports a cluster, but {dir} has had one, and a second would lack its \
-                 slashing history. {restore}. For other keys, write a new directory with \
-                 `consigner init`"
-            )
-        } else if reasons.is_empty() {
-            format!(
-                "no host reports a cluster, but there may have been one: {dir} is a copy or of an \
-                 earlier release, or its nodes were installed by other means. {restore}. Only if \
-                 there has never been one, add --form"
-            )
+        let reason = if goal.is_restore_unfinished {
+            NotFormed::Restored
+        } else if goal.nodes.iter().all(|node| node.joins)
+            && goal.dismissed.values().any(Option::is_some)
+        {
+            NotFormed::OnlyNewcomers
+        } else if goal.formation >= Formation::Forming {
+            NotFormed::HasHadCluster
+        } else if unfit.is_empty() {
+            NotFormed::MayHaveHadCluster
         } else {
-            "a cluster is formed only if every host answers, and has no data".to_owned()
-        });
-        reasons.join("\n")
+            NotFormed::UnfitHosts
+        };
+        Refusal::NotFormed { unfit, reason }
     }
 
-    pub(super) fn admit_nodes(&mut self) -> Verdict {
+    pub(super) fn admit_nodes(&mut self) -> Result<(), Refusal> {
         let cluster = &self.facts.cluster;
         if cluster.leader.is_none() && self.orders.scope == Scope::Joins {
-            return refuse(self.why_no_leader());
+            return Err(Refusal::NoLeader(cluster.error.clone()));
         }
         if !self.changes_members() {
             return Ok(());
@@ -119,26 +105,30 @@ impl Planner<'_> {
         for node in joining {
             self.start_newcomer(node)?;
             let Some(old) = self.predecessor(node) else {
-                self.order(Action::Add(node.id));
+                self.on_cluster(Action::Add(node.id));
                 learners.push(node.id);
                 continue;
             };
             self.capacity.voters.insert(node.id);
             if let Err(shortfall) = self.let_go(old) {
-                return self.refuse_to_lose(old, shortfall, &self.how_to_cancel(node.id));
+                return Err(Refusal::NeededNode {
+                    node: old,
+                    shortfall,
+                    changed: node.id,
+                });
             }
-            self.order(Action::Replace { old, new: node.id });
+            self.on_cluster(Action::Replace { old, new: node.id });
         }
 
         // In one step, because two voters survive no failure.
         if !learners.is_empty() {
             self.capacity.voters.extend(&learners);
-            self.order(Action::Promote(learners));
+            self.on_cluster(Action::Promote(learners));
         }
         Ok(())
     }
 
-    pub(super) fn remove_nodes(&mut self) -> Verdict {
+    pub(super) fn remove_nodes(&mut self) -> Result<(), Refusal> {
         if !self.changes_members() {
             return Ok(());
         }
@@ -163,17 +153,16 @@ impl Planner<'_> {
             self.facts.cluster.needs_repair && !self.has_step(|action| *action == Action::Repair);
 
         for (id, host) in self.former_nodes() {
-            let reason = match self.capacity.may_stop(&[]) {
-                Ok(()) if !lacks_repair => {
-                    self.on(&host, Action::Erase(id));
-                    continue;
-                }
-                Ok(()) => "some keys need a repair".to_owned(),
-                Err(shortfall) => shortfall.to_string(),
-            };
-            self.plan.left.push(format!(
-                "node {id} keeps its secrets on {host}, because {reason}. Mend that, and repeat this"
-            ));
+            let shortfall = self.capacity.may_stop(&[]).err();
+            if shortfall.is_none() && !lacks_repair {
+                self.on(&host, Action::Erase(id));
+            } else {
+                self.plan.left.push(Remark::KeepsSecrets {
+                    node: id,
+                    host,
+                    shortfall,
+                });
+            }
         }
     }
 
@@ -192,7 +181,7 @@ impl Planner<'_> {
         )
     }
 
-    pub(super) fn repair_keys(&mut self) -> Verdict {
+    pub(super) fn repair_keys(&mut self) -> Result<(), Refusal> {
         let cluster = &self.facts.cluster;
         let has_new_holders =
             !cluster.capacity.splits.is_empty() && self.capacity.voters != cluster.capacity.voters;
@@ -206,9 +195,7 @@ impl Planner<'_> {
             if has_new_holders {
                 return Err(Refusal::NoKeystores);
             }
-            self.plan
-                .left
-                .push(format!("some keys need a repair; {}", Refusal::NoKeystores));
+            self.plan.left.push(Remark::RepairNeedsKeystores);
             return Ok(());
         }
 
@@ -217,14 +204,10 @@ impl Planner<'_> {
         let is_away =
             |id: &&u64| !self.capacity.ready.contains(id) && !cluster.answering.contains(id);
         if let Some(id) = holders.iter().find(is_away) {
-            return refuse(format!(
-                "the keys need a repair, and that needs every host, but node {id} does not answer. \
-                 Bring it back, or replace it too with `consigner init node --dir {} HOST --replaces {id}`",
-                self.dir
-            ));
+            return Err(Refusal::SilentHolder(*id));
         }
 
-        self.order(Action::Repair);
+        self.on_cluster(Action::Repair);
         let needed = threshold(holders.len());
         self.capacity.splits = [Split { holders, needed }].into();
         Ok(())
@@ -235,47 +218,32 @@ impl Planner<'_> {
     }
 
     /// A member that the directory merely lacks is never removed.
-    fn check_members(&self) -> Verdict {
+    fn check_members(&self) -> Result<(), Refusal> {
         let goal = self.goal;
         let members = &self.facts.cluster.members;
-        let dir = &self.dir;
         let is_unknown = |id: &&u64| goal.node(**id).is_none() && !goal.dismissed.contains_key(id);
         if let Some(id) = members.keys().find(is_unknown)
             && self.orders.scope == Scope::All
         {
-            return refuse(format!(
-                "node {id} is a member, but {dir} does not have it, and so may be outdated. {}. If \
-                 it is meant to leave, run `consigner cluster remove --dir {dir} --id {id}`",
-                self.how_to_adopt(*id)
-            ));
+            return Err(Refusal::UnknownMember(*id));
         }
 
         let has_left = |node: &&Node| !node.joins && !members.contains_key(&node.id);
         if let Some(Node { id, .. }) = goal.nodes.iter().find(has_left) {
-            return refuse(format!(
-                "node {id} has left the cluster, and its id cannot return. If {dir} is the newest \
-                 copy, run `consigner init update --dir {dir} --remove {id}`, or `consigner init \
-                 node --dir {dir} HOST --replaces {id}`"
-            ));
+            return Err(Refusal::NodeHasLeft(*id));
         }
 
         let voters = &self.capacity.voters;
         let has_joins = goal.nodes.iter().any(|node| !voters.contains(&node.id));
         if has_joins && goal.nodes.len() > VOTERS_MAX {
-            return refuse(format!(
-                "a cluster has at most {VOTERS_MAX} nodes: take one back with `consigner init \
-                 update --dir {dir} --cancel ID`"
-            ));
+            return Err(Refusal::TooManyNodes);
         }
         // Only the restore gives a holder the watermarks of its old disk.
         if has_joins && goal.is_restore_unfinished && self.orders.scope == Scope::All {
-            return refuse(format!(
-                "the restore has not finished: run `consigner restore --dir {dir}` again. If you have restored \
-                 by hand, create the file {dir}/restore-finished"
-            ));
+            return Err(Refusal::RestoreUnfinished);
         }
-        if has_joins || !self.leaving_members().is_empty() {
-            self.check_most_hosts_answer().or_else(refuse)?;
+        if (has_joins || !self.leaving_members().is_empty()) && !self.do_most_hosts_answer() {
+            return Err(Refusal::TooFewHostsAnswer);
         }
         Ok(())
     }
@@ -301,7 +269,7 @@ impl Planner<'_> {
     }
 
     /// Removes the leaving members that are of no use to the joins, or in their way.
-    fn make_room(&mut self, joining: &[&Node]) -> Verdict {
+    fn make_room(&mut self, joining: &[&Node]) -> Result<(), Refusal> {
         let replaced = Vec::from_iter(joining.iter().filter_map(|node| self.predecessor(node)));
         let added = joining.len() - replaced.len();
         for id in self.leaving_members() {
@@ -318,11 +286,15 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn remove(&mut self, id: u64) -> Verdict {
+    fn remove(&mut self, id: u64) -> Result<(), Refusal> {
         if let Err(shortfall) = self.let_go(id) {
-            return self.refuse_to_lose(id, shortfall, &self.how_to_cancel(id));
+            return Err(Refusal::NeededNode {
+                node: id,
+                shortfall,
+                changed: id,
+            });
         }
-        self.order(Action::Remove(id));
+        self.on_cluster(Action::Remove(id));
         Ok(())
     }
 
@@ -334,37 +306,16 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn refuse_to_lose(&self, id: u64, shortfall: Shortfall, cancel: &str) -> Verdict {
-        let waiver = match shortfall {
-            Shortfall::Voters { .. } => "",
-            Shortfall::Holders { .. } => {
-                ". If too many shares are lost anyway, add --allow-too-few-holders"
-            }
-        };
-        refuse(format!(
-            "the cluster cannot do without node {id}: {shortfall}. Bring back the other nodes first, \
-             and change one host at a time. {cancel}{waiver}"
-        ))
-    }
-
-    fn how_to_cancel(&self, id: u64) -> String {
-        format!(
-            "`consigner init update --dir {} --cancel {id}` takes this change back",
-            self.dir
-        )
-    }
-
-    fn start_newcomer(&mut self, node: &Node) -> Verdict {
+    fn start_newcomer(&mut self, node: &Node) -> Result<(), Refusal> {
         let id = node.id;
         let cluster = &self.facts.cluster;
         if cluster.members.contains_key(&id) {
             // A learner has had a disk, so it is never installed again.
             if !cluster.answering.contains(&id) && !self.capacity.ready.contains(&id) {
-                return refuse(format!(
-                    "node {id} has begun to join, but does not answer: {}. Start it. {}",
-                    cluster.trouble(id),
-                    self.how_to_choose_again(id)
-                ));
+                return Err(Refusal::SilentLearner {
+                    node: id,
+                    trouble: cluster.trouble(id).to_owned(),
+                });
             }
             self.capacity.ready.insert(id);
             return Ok(());
@@ -376,36 +327,22 @@ impl Planner<'_> {
         match hosts::place(id, occupant, &self.goal.dismissed.keys().copied().collect()) {
             Placement::Install => {}
             Placement::SetAside => self.set_aside(id, occupant)?,
-            Placement::Refuse => {
-                let host = self.goal.host_of(id);
-                return refuse(format!(
-                    "{host} is not free. {}",
-                    self.how_to_choose_again(id)
-                ));
-            }
+            Placement::Refuse => return Err(Refusal::HostNotFree(id)),
         }
         self.install(id);
         Ok(())
     }
 
-    fn how_to_choose_again(&self, id: u64) -> String {
-        format!(
-            "To use another host, run `consigner init node --dir {} HOST --replaces {id}`",
-            self.dir
-        )
-    }
-
-    fn prepare_host(&mut self, id: u64) -> Verdict {
+    fn prepare_host(&mut self, id: u64) -> Result<(), Refusal> {
         let service = Service::Node(id);
-        let host = self.goal.host_of(id);
         match &self.facts.services[&service] {
-            Err(error) => refuse(format!(
-                "node {id} cannot be installed on {host}: {error}. {}",
-                self.how_to_choose_again(id)
-            )),
-            Ok(found) if found.program.is_none() && self.orders.package.is_none() => refuse(
-                format!("Consigner is not installed on {host}: add --package FILE"),
-            ),
+            Err(error) => Err(Refusal::HostUnreachable {
+                node: id,
+                error: error.clone(),
+            }),
+            Ok(found) if found.program.is_none() && self.orders.package.is_none() => {
+                Err(Refusal::NeedsPackage(id))
+            }
             Ok(found) => {
                 self.install_package(&service, found);
                 Ok(())
@@ -414,7 +351,7 @@ impl Planner<'_> {
     }
 
     /// The nodes read their allowlists only when they start.
-    fn extend_allowlists(&mut self, newcomer: &Node) -> Verdict {
+    fn extend_allowlists(&mut self, newcomer: &Node) -> Result<(), Refusal> {
         let Some(address) = &newcomer.source_ip else {
             return Ok(());
         };
@@ -426,24 +363,29 @@ impl Planner<'_> {
                 && admits(&wanted)
                 && !admits(found.text(NODE_SETTINGS))
             {
-                self.restart(id, found).or_else(|reason| {
-                    refuse(format!(
-                        "node {id} needs a restart to admit {address}, but {reason}"
-                    ))
-                })?;
+                self.restart(id, found)
+                    .map_err(|obstacle| Refusal::AllowlistNeedsRestart {
+                        node: id,
+                        address: *address,
+                        obstacle,
+                    })?;
             }
         }
         Ok(())
     }
 
-    fn set_aside(&mut self, id: u64, occupant: Occupant) -> Verdict {
+    fn set_aside(&mut self, id: u64, occupant: Occupant) -> Result<(), Refusal> {
         let mut former = None;
         if let Occupant::Node(old) = occupant {
             if self.orders.allow_too_few_holders {
                 self.capacity.splits.clear();
             }
             if let Err(shortfall) = self.capacity.may_stop(&[old]) {
-                return self.refuse_to_lose(old, shortfall, &self.how_to_cancel(id));
+                return Err(Refusal::NeededNode {
+                    node: old,
+                    shortfall,
+                    changed: id,
+                });
             }
             self.capacity.ready.remove(&old);
             former = Some(old);

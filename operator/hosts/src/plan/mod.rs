@@ -16,8 +16,8 @@ pub use step::Step;
 pub use step::{Action, Delivery, Waiver};
 
 use crate::facts::{Facts, Found};
+use crate::findings::{Refusal, Remark};
 use crate::options::{Orders, Scope};
-use consigner_base::output::shell_path;
 use consigner_directory::goal::{Goal, Service, Target};
 use consigner_safety::hosts::{Capacity, Occupant};
 use std::collections::BTreeSet;
@@ -26,41 +26,22 @@ use std::collections::BTreeSet;
 pub struct Plan {
     /// In the order in which they are taken.
     pub steps: Vec<Step>,
-    /// What cannot be done now, each with its remedy.
-    pub left: Vec<String>,
+    /// What cannot be done now.
+    pub left: Vec<Remark>,
     /// What the operator should know, but is not this run's job.
-    pub notes: Vec<String>,
+    pub notes: Vec<Remark>,
     /// Whether, after the steps, some machine may lack files that need no restart.
     pub misses_files: bool,
     /// Whether some node may then run with other settings than the directory's.
     pub misses_settings: bool,
 }
 
-/// Why no step may be taken, and the way out.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    #[error("{0}")]
-    Facts(String),
-    #[error(
-        "new holders get their shares from your keystores: add --from DIR --password-file FILE"
-    )]
-    NoKeystores,
-}
-
-type Verdict = Result<(), Refusal>;
-
-fn refuse<T>(reason: String) -> Result<T, Refusal> {
-    Err(Refusal::Facts(reason))
-}
-
 /// A change of members that has to wait must not hold up a revocation.
 fn offer_files(refusal: Refusal) -> Refusal {
-    match refusal {
-        Refusal::Facts(reason) => Refusal::Facts(
-            reason + "\nMeanwhile, `consigner apply --only files` hands out certificates and lists",
-        ),
-        Refusal::NoKeystores => refusal,
+    if refusal == Refusal::NoKeystores {
+        return refusal;
     }
+    Refusal::ChangeMustWait(Box::new(refusal))
 }
 
 pub fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, Refusal> {
@@ -101,8 +82,6 @@ struct Planner<'a> {
     goal: &'a Goal,
     orders: &'a Orders,
     facts: &'a Facts,
-    /// The directory as a word of a command.
-    dir: String,
     /// What the cluster can do after the steps so far.
     capacity: Capacity,
     /// The nodes that those steps have started with all their files.
@@ -116,7 +95,6 @@ impl<'a> Planner<'a> {
             goal,
             orders,
             facts,
-            dir: shell_path(&goal.dir),
             capacity: facts.cluster.capacity.clone(),
             settled: BTreeSet::new(),
             plan: Plan::default(),
@@ -148,7 +126,7 @@ impl<'a> Planner<'a> {
         self.plan.steps.push(Step { host, action });
     }
 
-    fn order(&mut self, action: Action) {
+    fn on_cluster(&mut self, action: Action) {
         self.plan.steps.push(Step { host: None, action });
     }
 
@@ -188,22 +166,29 @@ impl<'a> Planner<'a> {
     }
 
     fn report_unreached(&mut self) {
-        for (service, target) in &self.goal.targets {
+        let mut timer_error = None;
+        for service in self.goal.targets.keys() {
             let Err(error) = &self.facts.services[service] else {
                 continue;
             };
-            let text = format!("{service} on {} is left as it is: {error}", target.host);
-            // The scripts of 0.4.0 needed no rights for the timer.
-            if matches!(service, Service::BackupTimer(_)) && self.orders.scope != Scope::All {
-                self.plan.notes.push(text);
+            // There is a target for each administrator that the timer might use, but only one timer.
+            let is_timer = matches!(service, Service::BackupTimer(_));
+            if is_timer && timer_error.replace(error) == Some(error) {
                 continue;
             }
-            self.plan.left.push(text + &self.advice_for_timer(service));
+
+            let remark = Remark::Unreached {
+                service: service.clone(),
+                error: error.clone(),
+            };
+            // Somebody who only hands out files to the nodes need not have `sudo` on this machine.
+            if is_timer && self.orders.scope != Scope::All {
+                self.plan.notes.push(remark);
+                continue;
+            }
+            self.plan.left.push(remark);
             self.plan.misses_files = true;
             self.plan.misses_settings |= matches!(service, Service::Node(_));
         }
-        // There is a target for each administrator that the timer might use.
-        self.plan.left.dedup();
-        self.plan.notes.dedup();
     }
 }

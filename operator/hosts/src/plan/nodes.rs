@@ -1,9 +1,10 @@
 //! The steps for nodes that stay: their files, and their restarts.
 
 use super::files::Differences;
-use super::sealing::{Keeping, why_stuck};
+use super::sealing::Keeping;
 use super::{Action, Planner, Waiver};
 use crate::facts::{Found, State};
+use crate::findings::{Remark, RestartObstacle};
 use crate::options::Scope;
 use consigner_directory::goal::{Protection, Service};
 use consigner_safety::hosts::{Occupant, excludes_other_runs};
@@ -42,18 +43,11 @@ impl<'a> Planner<'a> {
             if is_there || self.settled.contains(&id) {
                 continue;
             }
-            let host = self.goal.host_of(id);
-            let dir = &self.dir;
-            let if_new = if self.orders.scope.has_joins() {
-                ""
-            } else {
-                " If it is new, run `consigner apply`."
-            };
             self.plan.misses_files = true;
-            self.plan.left.push(format!(
-                "node {id} is not on {host}.{if_new} If it has lost its disk, it must not return under \
-                 that id: run `consigner init node --dir {dir} HOST --replaces {id}`"
-            ));
+            self.plan.left.push(Remark::NodeMissing {
+                node: id,
+                may_be_new: !self.orders.scope.has_joins(),
+            });
         }
     }
 
@@ -71,24 +65,21 @@ impl<'a> Planner<'a> {
         });
 
         for (id, found) in due {
-            let node = format!("node {id} on {}", self.goal.host_of(id));
             if self.orders.scope.has_restarts() {
-                let Err(reason) = self.restart(id, found) else {
+                let Err(obstacle) = self.restart(id, found) else {
                     continue;
                 };
                 self.plan
                     .left
-                    .push(format!("{node} is not restarted: {reason}"));
+                    .push(Remark::NotRestarted { node: id, obstacle });
             } else {
                 let changes = self.differences(id, found).with_restart.changes;
-                let text = format!(
-                    "{node} takes what is new only with --restart, or by `consigner apply`"
-                );
+                let remark = Remark::AwaitsRestart(id);
                 if changes.iter().any(|it| it.is_of_exits()) {
                     self.plan.misses_files = true;
-                    self.plan.left.push(text);
+                    self.plan.left.push(remark);
                 } else {
-                    self.plan.notes.push(text);
+                    self.plan.notes.push(remark);
                 }
             }
             self.plan.misses_settings = true;
@@ -96,18 +87,20 @@ impl<'a> Planner<'a> {
     }
 
     /// Plans a restart, or says what is in its way.
-    pub(super) fn restart(&mut self, id: u64, found: &Found) -> Result<(), String> {
+    pub(super) fn restart(&mut self, id: u64, found: &Found) -> Result<(), RestartObstacle> {
         // Whoever has stopped it may know that it must never run again.
         if found.state == State::Stopped {
-            return Err("it is stopped. Start it, and repeat this".to_owned());
+            return Err(RestartObstacle::Stopped);
         }
         if !self.may_be_member(id) {
-            return Err("it is no member yet. `consigner apply` lets it join".to_owned());
+            return Err(RestartObstacle::NoMember);
         }
         if self.keeping(found) == Keeping::Stuck {
-            return Err(why_stuck());
+            return Err(RestartObstacle::BrokenTpm);
         }
-        self.check_most_hosts_answer()?;
+        if !self.do_most_hosts_answer() {
+            return Err(RestartObstacle::TooFewHostsAnswer);
+        }
 
         let accepts_pause = self.orders.allow_pause
             || (self.orders.restart.contains(&id) && self.capacity.is_too_small());
@@ -115,68 +108,47 @@ impl<'a> Planner<'a> {
             Ok(()) => None,
             Err(_) if accepts_pause => Some(Waiver::PauseAccepted),
             Err(shortfall) => {
-                return Err(format!(
-                    "{shortfall}. Repeat this once a node can be spared, or accept a pause in \
-                     signing with `consigner apply --allow-pause`"
-                ));
+                return Err(RestartObstacle::Needed(shortfall));
             }
         };
         self.push_restart(id, found, waiver);
         Ok(())
     }
 
-    pub(super) fn check_most_hosts_answer(&self) -> Result<(), String> {
+    pub(super) fn do_most_hosts_answer(&self) -> bool {
         let ids = self.goal.nodes.iter().map(|node| node.id);
         let members = Vec::from_iter(ids.filter(|id| self.may_be_member(*id)));
         let reached = members.iter().filter(|id| self.found(**id).is_some());
-        if excludes_other_runs(reached.count(), members.len()) {
-            return Ok(());
-        }
-        Err(
-            "too few hosts answer to rule out another administrator's run. Make SSH work for most \
-             of them"
-                .to_owned(),
-        )
+        excludes_other_runs(reached.count(), members.len())
     }
 
     pub(super) fn report_health(&mut self) {
         let cluster = &self.facts.cluster;
-        let dir = &self.dir;
         if cluster.leader.is_none() && !self.has_step(|it| *it == Action::Form) {
-            self.plan.left.push(self.why_no_leader());
+            self.plan.left.push(Remark::NoLeader(cluster.error.clone()));
         }
 
-        self.plan.notes.extend_from_slice(&cluster.beacon_problems);
+        self.plan.notes.extend(
+            cluster
+                .beacon_problems
+                .iter()
+                .cloned()
+                .map(Remark::BeaconProblem),
+        );
 
         for (id, found) in self.unsettled_nodes() {
-            let node = format!("node {id} on {}", self.goal.host_of(id));
             if found.cannot_hold_keys && self.goal.protection == Protection::On {
-                self.plan.notes.push(format!(
-                    "{node} gets beacon.url, and doppelganger protection begins, only with a newer \
-                     program: add --package FILE"
-                ));
+                self.plan.notes.push(Remark::TooOldForProtection(id));
             }
             if found.state == State::Stopped && !cluster.is_ready(id) {
-                self.plan.left.push(format!(
-                    "{node} is stopped. If it is meant to run, run `systemctl enable --now consigner` \
-                     there. Otherwise run `consigner init node --dir {dir} HOST --replaces {id}`"
-                ));
+                self.plan.left.push(Remark::NodeStopped(id));
             } else if cluster.leader.is_some() && !cluster.is_ready(id) {
-                self.plan.left.push(format!(
-                    "{node} is not ready: {}. See `journalctl -u consigner` there",
-                    cluster.trouble(id)
-                ));
+                self.plan.left.push(Remark::NodeNotReady {
+                    node: id,
+                    trouble: cluster.trouble(id).to_owned(),
+                });
             }
         }
-    }
-
-    pub(super) fn why_no_leader(&self) -> String {
-        format!(
-            "no node reports a leader ({}). Most nodes must run: see `consigner cluster status --dir \
-             {}`. If their disks are lost, use `consigner init restore`",
-            self.facts.cluster.error.as_deref().unwrap_or("all answer"),
-            self.dir
-        )
     }
 
     fn push_restart(&mut self, id: u64, found: &Found, waiver: Option<Waiver>) {

@@ -6,6 +6,7 @@
 use super::files::Differences;
 use super::{Action, Delivery, Planner};
 use crate::facts::{Found, Tpm};
+use crate::findings::Remark;
 use crate::remote::{OLD_FILES, RESTORE_FILES};
 use consigner_base::tpm;
 use consigner_directory::checksum;
@@ -51,7 +52,8 @@ impl Keeping {
     }
 }
 
-pub(crate) fn why_stuck() -> String {
+/// A step fails with this too, if the TPM has broken since the plan.
+pub fn why_stuck() -> String {
     format!(
         "its TPM does not work, so the node cannot open its master key at the next start. Mend the \
          TPM, or create the file {NODE_FOLDER}/{NO_TPM} there to keep the key in a plain file. Then \
@@ -187,11 +189,8 @@ impl Planner<'_> {
         let host = goal.host_of(id);
         match self.keeping(found) {
             Keeping::Sealed => {}
-            Keeping::Stuck => {
-                let text = format!("node {id} on {host}: {}", why_stuck());
-                return self.plan.left.push(text);
-            }
-            Keeping::Plain => return self.report_unusable_tpm(host, found),
+            Keeping::Stuck => return self.plan.left.push(Remark::BrokenTpm(id)),
+            Keeping::Plain => return self.report_unusable_tpm(id, found),
         }
 
         let copies = spare_copies(goal, found);
@@ -209,11 +208,10 @@ impl Planner<'_> {
                 || path.contains("/.former/");
             let is_key = has_key_name(path) && !path.contains(tpm::SUFFIX) && *content != nothing;
             if (is_known || is_key) && !is_handled {
-                self.plan.notes.push(format!(
-                    "{path} on {host} may be a master key, and is not sealed, because {} lacks it or \
-                     the node may read it there. Move it to your safe, or to {0}/shared if it is in use",
-                    self.dir
-                ));
+                self.plan.notes.push(Remark::UnsealedKey {
+                    node: id,
+                    path: path.clone(),
+                });
             }
         }
         if !spare.is_empty() {
@@ -221,14 +219,11 @@ impl Planner<'_> {
         }
     }
 
-    fn report_unusable_tpm(&mut self, host: &str, found: &Found) {
+    fn report_unusable_tpm(&mut self, id: u64, found: &Found) {
         let mut contents = found.stored.values();
         let has_key = contents.any(|content| self.goal.master_key(content).is_some());
         if has_key && found.tpm == Tpm::Unusable && found.program_unseals && !found.has(NO_TPM) {
-            self.plan.notes.push(format!(
-                "{host} has a TPM, but systemd cannot use it, so a copy of its disk opens the keys. \
-                 See docs/reference/apply.md#the-master-key-and-the-tpm"
-            ));
+            self.plan.notes.push(Remark::UnusableTpm(id));
         }
     }
 }

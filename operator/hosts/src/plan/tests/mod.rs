@@ -2,12 +2,14 @@ mod protection;
 mod secrets;
 mod world;
 
-use super::{Plan, Refusal};
+use super::Plan;
 use crate::facts::State;
+use crate::findings::{NotFormed, Refusal, Remark};
 use crate::options::{Orders, Repair, Scope};
-use consigner_directory::goal::NODE_SETTINGS;
+use consigner_directory::goal::{NODE_SETTINGS, Service};
 use consigner_safety::hosts::Formation;
 use fastrand::Rng;
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use world::{CERTIFICATE, Directory, Host, World};
 
@@ -43,10 +45,13 @@ fn outline(plan: &Plan) -> String {
     Vec::from_iter(steps.filter(|it| !it.starts_with("record"))).join(", ")
 }
 
-#[track_caller]
-fn assert_refused(world: &World, directory: &Directory, remedy: &str) {
-    let refusal = world.plan(directory, &orders()).unwrap_err().to_string();
-    assert!(refusal.contains(remedy), "{refusal}");
+/// The refusal itself, whether or not it offers to hand out files.
+fn refusal(world: &World, directory: &Directory) -> Refusal {
+    let refusal = world.plan(directory, &orders()).unwrap_err();
+    if let Refusal::ChangeMustWait(reason) = refusal {
+        return *reason;
+    }
+    refusal
 }
 
 fn assert_converged(world: &mut World, directory: &Directory) {
@@ -132,7 +137,16 @@ fn with_a_host_down_files_go_out_but_no_needed_node_restarts() {
 
         assert_eq!(outline(&plan).matches("copy").count() as u64, size - 1);
         assert_eq!(outline(&plan).matches("restart").count(), restarts);
-        assert!(plan.misses_files && plan.left.iter().any(|it| it.contains("host1")));
+        let is_host1 = |remark: &Remark| {
+            matches!(
+                remark,
+                Remark::Unreached {
+                    service: Service::Node(1),
+                    ..
+                }
+            )
+        };
+        assert!(plan.misses_files && plan.left.iter().any(is_host1));
     }
 }
 
@@ -167,10 +181,22 @@ fn empty_hosts_get_no_second_cluster() {
     let (mut world, mut directory) = installed(3, false);
     world.hosts.clear();
 
-    assert_refused(&world, &Directory::new(3).copy(), "--form");
+    assert_matches!(
+        refusal(&world, &Directory::new(3).copy()),
+        Refusal::NotFormed {
+            reason: NotFormed::MayHaveHadCluster,
+            ..
+        }
+    );
     for stage in [Formation::Forming, Formation::Formed] {
         directory.goal.formation = stage;
-        assert_refused(&world, &directory, "init restore");
+        assert_matches!(
+            refusal(&world, &directory),
+            Refusal::NotFormed {
+                reason: NotFormed::HasHadCluster,
+                ..
+            }
+        );
         assert!(
             world
                 .plan(
@@ -186,15 +212,18 @@ fn empty_hosts_get_no_second_cluster() {
 }
 
 #[test]
-fn each_refusal_names_its_way_out() {
+fn each_mistake_gets_its_own_refusal() {
     let (mut world, mut directory) = installed(4, true);
     let outdated = directory.copy();
     directory.edit(CERTIFICATE);
     world.apply(&mut directory, &orders()).unwrap();
-    assert_refused(&world, &outdated, "--overwrite");
+    assert_matches!(
+        refusal(&world, &outdated),
+        Refusal::OutdatedDirectory { .. }
+    );
 
     world.learners.insert(9);
-    assert_refused(&world, &directory, "HOST --id 9");
+    assert_matches!(refusal(&world, &directory), Refusal::UnknownMember(9));
     world.learners.clear();
 
     directory.add("host2", Some(2));
@@ -203,9 +232,15 @@ fn each_refusal_names_its_way_out() {
         Some(Refusal::NoKeystores)
     );
     world.host("host1").is_off = true;
-    assert_refused(&world, &directory, "--cancel 5");
+    assert_matches!(
+        refusal(&world, &directory),
+        Refusal::NeededNode { changed: 5, .. }
+    );
     world.host("host2").refuses_ssh = true;
-    assert_refused(&world, &directory, "HOST --replaces 5");
+    assert_matches!(
+        refusal(&world, &directory),
+        Refusal::HostUnreachable { node: 5, .. }
+    );
 }
 
 /// [`World`] fails at any step that takes away the quorum or a key's holders, overwrites data, gives

@@ -2,6 +2,7 @@
 
 use super::world::{Directory, World};
 use super::{installed, orders};
+use crate::findings::{Refusal, Remark};
 use crate::options::Orders;
 use crate::package::{Build, Package};
 use crate::plan::Action;
@@ -36,14 +37,10 @@ fn a_public_network_is_upgraded_only_with_beacon_nodes_or_the_opt_out() {
     let (world, mut directory) = on_the_last_release(Protection::Unchosen);
     assert!(world.plan(&directory, &orders()).is_ok());
 
-    let refusal = world
-        .plan(&directory, &upgrade())
-        .err()
-        .unwrap()
-        .to_string();
-    for way_out in ["--beacon-url", "--no-doppelganger-protection"] {
-        assert!(refusal.contains(way_out), "{refusal}");
-    }
+    assert_eq!(
+        world.plan(&directory, &upgrade()).err(),
+        Some(Refusal::ProtectionUnchosen)
+    );
 
     directory.goal.protection = Protection::Off;
     assert!(world.plan(&directory, &upgrade()).is_ok());
@@ -64,6 +61,6 @@ fn a_node_gets_its_beacon_nodes_only_with_a_program_that_knows_the_setting() {
 
     assert_eq!(deliveries(&orders()), 0);
     assert_eq!(deliveries(&upgrade()), 3);
-    let notes = world.plan(&directory, &orders()).unwrap().notes.concat();
-    assert!(notes.contains("add --package FILE"), "{notes}");
+    let notes = world.plan(&directory, &orders()).unwrap().notes;
+    assert!(notes.contains(&Remark::TooOldForProtection(1)), "{notes:?}");
 }

@@ -3,6 +3,7 @@
 use super::world::{Directory, World};
 use super::{installed, orders, outline};
 use crate::facts::{Found, Tpm};
+use crate::findings::Remark;
 use crate::options::Orders;
 use crate::package::{Build, Package};
 use crate::plan::erasure::Erasure;
@@ -166,7 +167,9 @@ fn only_copies_of_the_directorys_keys_go() {
 
     let actions: Vec<_> = plan.steps.into_iter().map(|step| step.action).collect();
     assert_eq!(actions, [Action::Seal(1, copies.map(str::to_owned).into())]);
-    assert!(matches!(&plan.notes[..], [note] if note.contains("master-2.key")));
+    assert!(
+        matches!(&plan.notes[..], [Remark::UnsealedKey { path, .. }] if path.contains("master-2.key"))
+    );
 
     seal(&mut world.host("host1").found, "another");
     assert!(world.plan(&directory, &orders()).is_err());
@@ -184,7 +187,7 @@ fn a_former_node_keeps_its_shares_until_the_keys_are_repaired() {
     assert!(
         plan.left
             .iter()
-            .any(|text| text.contains("keeps its secrets"))
+            .any(|remark| matches!(remark, Remark::KeepsSecrets { .. }))
     );
 }
 

@@ -3,8 +3,9 @@
 
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
+use crate::findings::Refusal;
 use crate::options::Orders;
-use crate::plan::{Action, Plan, Refusal, Step, plan};
+use crate::plan::{Action, Plan, Step, plan};
 use consigner_base::error::Error;
 use consigner_directory::checksum;
 use consigner_directory::goal::{
