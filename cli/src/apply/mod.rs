@@ -19,7 +19,7 @@ use consigner_client::job::{JobError, failed, usage};
 use consigner_directory::goal::{Goal, LOCALHOST, Service};
 use consigner_directory::{Directory, admin_client, pending};
 use consigner_hosts::findings::Refusal;
-use consigner_hosts::options::{Orders, Repair, Scope};
+use consigner_hosts::options::{Options, Repair, Scope};
 use consigner_hosts::package::{Build, Package};
 use consigner_hosts::plan::Step;
 use consigner_hosts::{Outcome, Stop, Tools};
@@ -139,11 +139,11 @@ async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
         lacks_timer = directory.add_backup_timer(&mut goal).err();
     }
     skip_machines(&mut goal, &args.skip, directory.has_daily_backups())?;
-    let orders = args.orders(&goal, directory.has_threshold_keys())?;
-    let repair = (orders.repair != Repair::NoKeystores)
+    let options = args.options(&goal, directory.has_threshold_keys())?;
+    let repair = (options.repair != Repair::NoKeystores)
         .then(|| args.repair.job(&args.dir))
         .transpose()?;
-    if orders.scope == Scope::All {
+    if options.scope == Scope::All {
         directory.check_is_updated()?;
     }
     let tools = Tools {
@@ -162,7 +162,7 @@ async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
         answer: Ok(()),
     };
     let Outcome { done, rest, stop } =
-        consigner_hosts::run(&tools, goal.clone(), orders, args.dry_run, &mut terminal).await;
+        consigner_hosts::run(&tools, goal.clone(), options, args.dry_run, &mut terminal).await;
     *summary = Summary {
         done,
         planned: rest.steps,
@@ -261,7 +261,7 @@ fn skip_machines(goal: &mut Goal, hosts: &[String], has_timer: bool) -> CommandR
 }
 
 impl ApplyArgs {
-    fn orders(&self, goal: &Goal, has_threshold_keys: bool) -> CommandResult<Orders> {
+    fn options(&self, goal: &Goal, has_threshold_keys: bool) -> CommandResult<Options> {
         let scope = match self.only {
             None => Scope::All,
             Some(Part::Files) => Scope::Files,
@@ -273,7 +273,7 @@ impl ApplyArgs {
                 "--restart goes with no other part than `--only settings`",
             ));
         }
-        Ok(Orders {
+        Ok(Options {
             scope,
             package: self.package(scope)?,
             restart: goal

@@ -79,7 +79,7 @@ pub(crate) struct Validator {
     pub(crate) index: u64,
     /// The beacon node's word, such as `active_ongoing`.
     pub(crate) status: String,
-    pub(crate) standing: Standing,
+    pub(crate) exitability: Exitability,
     pub(crate) balance_gwei: Option<u64>,
     pub(crate) withdrawal_credentials: Option<Root>,
     /// The validators whose stake is about to move into this one; `None` if that is unknown.
@@ -94,7 +94,7 @@ impl Validator {
     }
 }
 
-pub(crate) enum Standing {
+pub(crate) enum Exitability {
     CanExit,
     /// The chain would refuse its exit today, for this reason, but take the same exit later.
     NotYet(String),
@@ -220,7 +220,7 @@ impl Head {
             let validator = Validator {
                 index: entry.index,
                 status: entry.status.escape_default().to_string(),
-                standing: self.standing(&entry, outgoing, &withdrawing),
+                exitability: self.exitability(&entry, outgoing, &withdrawing),
                 balance_gwei: entry.balance.as_ref().and_then(|it| it.parse().ok()),
                 withdrawal_credentials: entry.validator.withdrawal_credentials,
                 consolidation_sources: consolidations
@@ -247,39 +247,39 @@ impl Head {
     }
 
     /// The conditions of `process_voluntary_exit` in the consensus specification.
-    fn standing(
+    fn exitability(
         &self,
         entry: &Entry,
         outgoing: Option<&Consolidation>,
         withdrawing: &BTreeSet<u64>,
-    ) -> Standing {
+    ) -> Exitability {
         let record = &entry.validator;
         let period = self.active_epochs_min;
         let earliest = record.activation_epoch.saturating_add(period);
 
         if record.slashed {
-            Standing::CannotExit("it was slashed, so it leaves without an exit".to_owned())
+            Exitability::CannotExit("it was slashed, so it leaves without an exit".to_owned())
         } else if let Some(Consolidation { target_index, .. }) = outgoing {
-            Standing::CannotExit(format!(
+            Exitability::CannotExit(format!(
                 "it is being consolidated into validator {target_index}, so its stake stays staked \
                  until that one exits. It has duties until epoch {}",
                 record.exit_epoch
             ))
         } else if record.exit_epoch != Epoch::MAX {
-            Standing::Exiting(record.exit_epoch)
+            Exitability::Exiting(record.exit_epoch)
         } else if self.epoch < record.activation_epoch {
-            Standing::NotYet(format!(
+            Exitability::NotYet(format!(
                 "it is not active yet, and can exit {period} epochs after its activation"
             ))
         } else if self.epoch < earliest {
-            Standing::NotYet(format!(
+            Exitability::NotYet(format!(
                 "it is too new: wait for epoch {earliest}; the chain is in epoch {}",
                 self.epoch
             ))
         } else if withdrawing.contains(&entry.index) {
-            Standing::NotYet("a partial withdrawal is pending: wait until it is paid".to_owned())
+            Exitability::NotYet("a partial withdrawal is pending: wait until it is paid".to_owned())
         } else {
-            Standing::CanExit
+            Exitability::CanExit
         }
     }
 

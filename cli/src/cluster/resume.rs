@@ -8,7 +8,7 @@ use crate::doubts;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{self, escaped};
 use clap::Args;
-use consigner_client::together::resume::Outcome;
+use consigner_client::cross_check::resume::Outcome;
 use consigner_operator_cluster::resume::{ResumeRequest, Resumption, resume};
 use consigner_status::{HoldsStatus, ResumeAt};
 use consigner_wire::Resumed;

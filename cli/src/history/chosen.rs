@@ -2,7 +2,7 @@
 
 use clap::Args;
 use consigner_base::text;
-use consigner_client::together::history::KeySelection;
+use consigner_client::cross_check::history::KeySelection;
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@ use super::exporter::Exporter;
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_client::ClusterClient;
-use consigner_client::together::history::{self, KeySelection};
+use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_operator_keys::history::maxima::{parse_field, parse_file, parse_root};
 use std::path::Path;
 

@@ -10,8 +10,8 @@ use crate::{doubts, output};
 use clap::Args;
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
+use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_client::job::usage;
-use consigner_client::together::history::{self, KeySelection};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 

@@ -9,7 +9,7 @@
 
 use super::sink::{CANNOT_WRITE, Sink};
 use consigner_base::error::{Context as _, Result};
-use consigner_client::together::history::KeySelection;
+use consigner_client::cross_check::history::KeySelection;
 use consigner_operator_keys::history::maxima::{Marks, Maxima};
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
 use consigner_rules::interchange::{

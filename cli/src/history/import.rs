@@ -8,7 +8,7 @@ use crate::console::warn_of_database;
 use crate::exit::CommandResult;
 use crate::{doubts, output};
 use clap::Args;
-use consigner_client::together::{Checked, history};
+use consigner_client::cross_check::{Checked, history};
 use consigner_client::{CallError, ClusterClient};
 use consigner_operator_keys::history::read_histories;
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};

@@ -11,8 +11,8 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::escaped;
 use crate::{doubts, output};
 use clap::{Args, Subcommand};
+use consigner_client::cross_check::{Checked, history};
 use consigner_client::job::usage;
-use consigner_client::together::{Checked, history};
 use consigner_wire::{HighMark, Marks, Raised};
 
 const EXAMPLES: &str = "Examples:

@@ -2,7 +2,7 @@
 
 use crate::output;
 use consigner_client::ClusterClient;
-use consigner_client::together::history::{self, KeySelection};
+use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_wire::{HighMark, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks};
 use std::collections::BTreeMap;
 

@@ -16,9 +16,9 @@ use clap::Args;
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_client::ClusterClient;
+use consigner_client::cross_check::Checked;
+use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_client::job::usage;
-use consigner_client::together::Checked;
-use consigner_client::together::history::{self, KeySelection};
 use consigner_node::files;
 use consigner_operator_keys::moves::{database_warnings, describe_validators};
 use consigner_postgres::web3signer::{

@@ -8,9 +8,9 @@ use clap::Args;
 use consigner_client::job::usage;
 use consigner_directory::create::{Created, NewCluster, SealerChoice, create};
 use consigner_directory::fee_recipients::FeeRecipient;
-use consigner_directory::holder::Holder;
 use consigner_directory::host::Host;
-use consigner_directory::plan::parse_holder_name;
+use consigner_directory::plan::parse_principal_name;
+use consigner_directory::principal::Principal;
 use consigner_directory::sidecar::Client;
 use consigner_node::config::values;
 use consigner_rules::Root;
@@ -47,7 +47,7 @@ pub(super) struct CreateArgs {
     #[command(flatten)]
     protection: ProtectionArgs,
     /// Name of the administrator
-    #[arg(long, value_name = "NAME", default_value = "admin", value_parser = parse_holder_name)]
+    #[arg(long, value_name = "NAME", default_value = "admin", value_parser = parse_principal_name)]
     admin: String,
     /// Start without a policy: the clients may then sign everything, exits and deposits included
     #[arg(long)]
@@ -175,7 +175,7 @@ pub(super) fn main(args: CreateArgs) -> CommandResult {
     let steps = Steps { plan: &plan, dir };
     steps.print_overview(expiry);
     if args.requests {
-        steps.print_sign_requests(&Holder::all(&plan));
+        steps.print_sign_requests(&Principal::all(&plan));
     } else if !args.no_steps {
         steps.print_start_cluster();
     }

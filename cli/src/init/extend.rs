@@ -6,7 +6,7 @@ use crate::exit::{CommandResult, Exit};
 use clap::Args;
 use consigner_directory::extend::{self, Extended, NewNode};
 use consigner_directory::host::Host;
-use consigner_directory::plan::{OPERATOR, parse_holder_name};
+use consigner_directory::plan::{OPERATOR, parse_principal_name};
 use consigner_directory::sidecar::Client;
 use std::path::{Path, PathBuf};
 
@@ -30,11 +30,11 @@ pub(super) struct AdminArgs {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Name of the administrator, the common name of the certificate
-    #[arg(value_name = "NAME", value_parser = parse_holder_name)]
+    #[arg(value_name = "NAME", value_parser = parse_principal_name)]
     name: String,
     /// The role that you will grant it, such as viewer or backup. Commands that are run with --dir
     /// use only an administrator with the operator role
-    #[arg(long, value_name = "ROLE", default_value = OPERATOR, value_parser = parse_holder_name)]
+    #[arg(long, value_name = "ROLE", default_value = OPERATOR, value_parser = parse_principal_name)]
     role: String,
 }
 
@@ -91,10 +91,15 @@ pub(super) fn add_node(
 }
 
 /// Prints the requests to sign, if the operator's own CA signs.
-fn begin_steps<'a>(Extended { plan, holders, .. }: &'a Extended, dir: &'a Path) -> Steps<'a> {
+fn begin_steps<'a>(
+    Extended {
+        plan, principals, ..
+    }: &'a Extended,
+    dir: &'a Path,
+) -> Steps<'a> {
     let steps = Steps { plan, dir };
     if plan.days.is_none() {
-        steps.print_sign_requests(holders);
+        steps.print_sign_requests(principals);
     }
     steps
 }

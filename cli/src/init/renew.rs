@@ -6,7 +6,7 @@ use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use consigner_directory::holder::Ca;
+use consigner_directory::principal::Ca;
 use consigner_directory::renew::{self, CaStep, Collected, Placed, Renewal, Renewed};
 use std::path::PathBuf;
 
@@ -78,13 +78,13 @@ pub(super) fn renew(args: RenewArgs) -> CommandResult {
     let steps = Steps { plan: &plan, dir };
     let mut exit = Exit::Done;
     if let Some((placed, expiry)) = issued {
-        let Placed { holders, count } = &placed;
+        let Placed { principals, count } = &placed;
         if *count > 0 {
             output::line(&format!(
                 "Renewed {count} of {} certificates, until {expiry}.",
-                holders.len()
+                principals.len()
             ));
-            steps.print_hand_out(holders);
+            steps.print_hand_out(principals);
         }
         exit = exit_code(&placed);
     }
@@ -111,23 +111,23 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
         placed,
         is_renewal,
     } = renew::collect(dir, &warn)?;
-    let Placed { holders, count } = &placed;
+    let Placed { principals, count } = &placed;
 
     output::line(&format!(
         "Put {count} of {} certificates into their folders.",
-        holders.len()
+        principals.len()
     ));
-    if *count == holders.len() {
+    if *count == principals.len() {
         let steps = Steps { plan: &plan, dir };
         if !is_renewal && plan.nodes.iter().all(|node| !node.joins) && plan.restores.is_none() {
             steps.print_start_cluster();
         } else {
-            steps.print_hand_out(holders);
+            steps.print_hand_out(principals);
         }
     }
     Ok(exit_code(&placed))
 }
 
-const fn exit_code(Placed { holders, count }: &Placed) -> Exit {
-    Exit::from_failures(holders.len() - *count, holders.len())
+const fn exit_code(Placed { principals, count }: &Placed) -> Exit {
+    Exit::from_failures(principals.len() - *count, principals.len())
 }

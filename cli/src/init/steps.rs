@@ -8,9 +8,9 @@ mod clients;
 use crate::output::{self, shell_word};
 use consigner_directory::backups;
 use consigner_directory::goal::BACKUP_PASSPHRASE;
-use consigner_directory::holder::{Ca, Holder};
 use consigner_directory::host::Host;
 use consigner_directory::plan::{Node, Plan, SEALING_KEY, Sealer};
+use consigner_directory::principal::{Ca, Principal};
 use consigner_directory::shared::{self, SETTINGS_FILE};
 use consigner_directory::texts::{config_file, profile_file, uses_ipv6};
 use consigner_hosts::remote::{PRINTED_SCP, PRINTED_SSH};
@@ -168,18 +168,18 @@ impl Steps<'_> {
         };
 
         if self.plan.days.is_none() {
-            self.print_sign_requests(&[Holder::admin(self.plan, name)]);
+            self.print_sign_requests(&[Principal::admin(self.plan, name)]);
         }
         self.print_admit_admin(name);
     }
 
-    /// Prints how to get these holders' certificates from the operator's own CA.
-    pub fn print_sign_requests(&self, holders: &[Holder]) {
-        let requests = holders.iter().map(|holder| {
-            let request = self.quoted_path(&holder.request_file());
+    /// Prints how to get these principals' certificates from the operator's own CA.
+    pub fn print_sign_requests(&self, principals: &[Principal]) {
+        let requests = principals.iter().map(|principal| {
+            let request = self.quoted_path(&principal.request_file());
             format!(
                 "{request}, by the CA in {}",
-                self.quoted_path(&holder.issuer.cert_file())
+                self.quoted_path(&principal.issuer.cert_file())
             )
         });
         print_step(
@@ -258,9 +258,9 @@ impl Steps<'_> {
         );
     }
 
-    /// Prints how to deploy the new files of these holders to a running cluster.
-    pub fn print_hand_out(&self, holders: &[Holder]) {
-        let is_affected = |group: Ca| holders.iter().any(|holder| holder.issuer == group);
+    /// Prints how to deploy the new files of these principals to a running cluster.
+    pub fn print_hand_out(&self, principals: &[Principal]) {
+        let is_affected = |group: Ca| principals.iter().any(|principal| principal.issuer == group);
 
         if self.plan.is_trial() {
             self.print_hand_out_by_hand(is_affected(Ca::Nodes), is_affected(Ca::Clients));
@@ -405,9 +405,9 @@ impl Steps<'_> {
     }
 
     fn print_hand_out_trusted_cas(&self, ca: Ca) {
-        let mut holders = Holder::all(self.plan);
-        holders.retain(|holder| holder.trust_file_for(ca).is_some());
-        self.print_hand_out(&holders);
+        let mut principals = Principal::all(self.plan);
+        principals.retain(|principal| principal.trust_file_for(ca).is_some());
+        self.print_hand_out(&principals);
     }
 
     fn renew_command(&self) -> String {
@@ -534,7 +534,7 @@ impl Steps<'_> {
     }
 
     /// Prints what follows `update --threshold`, once the nodes are restarted.
-    pub fn print_split_keys(&self, admins: &[Holder]) {
+    pub fn print_split_keys(&self, admins: &[Principal]) {
         if self.plan.days.is_none() {
             self.print_sign_requests(admins);
         }

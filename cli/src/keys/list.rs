@@ -5,8 +5,8 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
+use consigner_client::cross_check::{KeyList, ListedKey, ListingEndpoint};
 use consigner_client::keys::IdleFor;
-use consigner_client::together::{KeyList, ListedKey, ListingEndpoint};
 use consigner_wire::{Held, InSources};
 
 /// `consigner keys list`.

@@ -13,9 +13,9 @@ use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_client::job::{failed, usage};
 use consigner_directory::goal::Goal;
-use consigner_directory::restore_record::{Record, Told};
+use consigner_directory::restore_record::{Record, RememberedFlags};
 use consigner_directory::{Directory, admin_client};
-use consigner_hosts::options::{Orders, Scope};
+use consigner_hosts::options::{Options, Scope};
 use consigner_hosts::package::Package;
 use consigner_hosts::{RepairJob, Tools};
 use consigner_operator_cluster::policy;
@@ -174,11 +174,11 @@ pub async fn main(args: RestoreArgs) -> CommandResult {
 impl RestoreArgs {
     fn job(&self, directory: &Directory<'_>, goal: Goal) -> CommandResult<Job> {
         let mut record = Record::read(&self.dir)?;
-        let told_before = record.told.clone();
-        self.lasting.tell(&mut record.told)?;
+        let flags_before = record.flags.clone();
+        self.lasting.tell(&mut record.flags)?;
         let needs_sources = goal.is_restore_unfinished && !self.go_back;
         let (backup, histories) = if needs_sources {
-            self.read_sources(&record.told)
+            self.read_sources(&record.flags)
                 .map_err(|error| failed(format!("{error}\nNothing was changed")))?
         } else {
             (None, Vec::new())
@@ -192,7 +192,7 @@ impl RestoreArgs {
             no_other_signer: false,
         };
         Ok(Job {
-            orders: Orders {
+            options: Options {
                 scope: Scope::Joins,
                 package: self.package.clone().map(|file| Package {
                     file,
@@ -200,7 +200,7 @@ impl RestoreArgs {
                     may_downgrade: false,
                 }),
                 overwrite: self.overwrite,
-                ..Orders::default()
+                ..Options::default()
             },
             cluster: goal.cluster.parse()?,
             goal,
@@ -208,7 +208,7 @@ impl RestoreArgs {
             has_shares: directory.has_threshold_keys(),
             former_hosts: directory.former_hosts(),
             record,
-            told_before,
+            flags_before,
             backup,
             histories,
             switched_off: self.switched_off.iter().cloned().collect(),
@@ -256,14 +256,17 @@ impl RestoreArgs {
         }
     }
 
-    fn read_sources(&self, told: &Told) -> Result<(Option<Backup>, Vec<Interchange>)> {
+    fn read_sources(
+        &self,
+        remembered: &RememberedFlags,
+    ) -> Result<(Option<Backup>, Vec<Interchange>)> {
         const IF_REMEMBERED: &str =
             "If an earlier attempt has named that file, put it back, or add";
-        if let Some(Err(error)) = told.policy.as_deref().map(policy::read) {
+        if let Some(Err(error)) = remembered.policy.as_deref().map(policy::read) {
             bail!("{error}. {IF_REMEMBERED} --forget policy");
         }
         let mut histories = Vec::new();
-        for path in &told.interchanges {
+        for path in &remembered.interchanges {
             match read_histories(std::slice::from_ref(path), &warn_of_database) {
                 Ok(file) => histories.push(Interchange::minimal(
                     *file.genesis_validators_root(),
@@ -280,28 +283,28 @@ impl RestoreArgs {
 }
 
 impl LastingArgs {
-    fn tell(&self, told: &mut Told) -> std::io::Result<()> {
+    fn tell(&self, remembered: &mut RememberedFlags) -> std::io::Result<()> {
         for flag in &self.forget {
             match flag {
-                LastingFlag::Deleted => told.deleted.clear(),
-                LastingFlag::Policy => told.policy = None,
-                LastingFlag::Interchange => told.interchanges.clear(),
-                LastingFlag::Archive => told.archive = false,
-                LastingFlag::IgnoreDisk => told.ignored_disks.clear(),
-                LastingFlag::FormerCluster => told.former_clusters.clear(),
+                LastingFlag::Deleted => remembered.deleted.clear(),
+                LastingFlag::Policy => remembered.policy = None,
+                LastingFlag::Interchange => remembered.interchanges.clear(),
+                LastingFlag::Archive => remembered.archive = false,
+                LastingFlag::IgnoreDisk => remembered.ignored_disks.clear(),
+                LastingFlag::FormerCluster => remembered.former_clusters.clear(),
             }
         }
 
-        told.deleted.extend(&self.deleted);
+        remembered.deleted.extend(&self.deleted);
         if let Some(file) = &self.policy {
-            told.policy = Some(absolute(file)?);
+            remembered.policy = Some(absolute(file)?);
         }
         for path in &self.interchange {
-            told.interchanges.insert(absolute(path)?);
+            remembered.interchanges.insert(absolute(path)?);
         }
-        told.archive |= self.archive;
-        told.ignored_disks.extend(self.ignore_disk.clone());
-        told.former_clusters.extend(&self.former_cluster);
+        remembered.archive |= self.archive;
+        remembered.ignored_disks.extend(self.ignore_disk.clone());
+        remembered.former_clusters.extend(&self.former_cluster);
         Ok(())
     }
 }

@@ -181,19 +181,26 @@ impl Terminal<'_> {
         let Some(content) = &plan.content else {
             return Vec::new();
         };
-        let told = &self.job.record.told;
+        let remembered = &self.job.record.flags;
         let mut sources = Vec::from_iter(content.reports.iter().map(|it| it.name.clone()));
-        sources.extend(told.interchanges.iter().map(|it| it.display().to_string()));
         sources.extend(
-            told.archive
+            remembered
+                .interchanges
+                .iter()
+                .map(|it| it.display().to_string()),
+        );
+        sources.extend(
+            remembered
+                .archive
                 .then(|| "the archive, unless you give --forget archive".to_owned()),
         );
         sources.extend(
-            told.ignored_disks
+            remembered
+                .ignored_disks
                 .iter()
                 .map(|host| format!("nothing on {host}")),
         );
-        sources.push(match &told.policy {
+        sources.push(match &remembered.policy {
             Some(file) => format!("the policy in {}", file.display()),
             None => {
                 "the policy of the first, with everybody that it admits and that is not retired, unless you give --policy"

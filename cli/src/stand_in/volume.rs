@@ -230,10 +230,12 @@ impl Volume {
         // It writes and syncs files, and the sidecar runs in the same task.
         let renewal = tokio::task::spawn_blocking(move || renew(&dir, &Renewal::default(), &warn));
         match renewal.await??.issued {
-            Some((Placed { holders, count }, _)) if count < holders.len() => Err(failed(format!(
-                "only {count} of {} were renewed, for the reasons above",
-                holders.len()
-            ))),
+            Some((Placed { principals, count }, _)) if count < principals.len() => {
+                Err(failed(format!(
+                    "only {count} of {} were renewed, for the reasons above",
+                    principals.len()
+                )))
+            }
             Some(_) | None => Ok(()),
         }
     }

@@ -337,7 +337,7 @@ fn commands_that_decide_about_keys_see_only_what_the_hosts_say_together() {
     assert_eq!(
         Vec::from_iter(asking),
         ASKING_ONE_NODE,
-        "ask through consigner_client::together"
+        "ask through consigner_client::cross_check"
     );
 }
 

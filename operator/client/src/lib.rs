@@ -2,6 +2,7 @@
 
 pub mod admin;
 pub mod archive;
+pub mod cross_check;
 mod failover;
 pub mod holders;
 pub mod job;
@@ -11,7 +12,6 @@ pub mod members;
 pub mod records;
 #[cfg(test)]
 mod tests;
-pub mod together;
 
 use bytes::Bytes;
 use consigner_base::error::one_line;

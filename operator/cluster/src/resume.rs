@@ -5,9 +5,9 @@ use crate::beacons::{Beacons, Justification};
 use crate::{Notice, Notify};
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_client::ClusterClient;
+use consigner_client::cross_check::resume::{self as floors, FloorRequest, Outcome};
+use consigner_client::cross_check::{self, View};
 use consigner_client::job::{JobResult, failed};
-use consigner_client::together::resume::{self as floors, FloorRequest, Outcome};
-use consigner_client::together::{self, View};
 use consigner_rules::threshold::view::KeyView;
 use consigner_rules::timeline::operator::Justified;
 use consigner_safety::resume::{HoldsCall, Intent};
@@ -118,7 +118,7 @@ async fn is_due(client: &ClusterClient, call: HoldsCall) -> JobResult<bool> {
         let has_blocks = health.holds.is_some_and(|holds| holds.blocked > 0);
         call.is_due(has_blocks, health.floor.is_some())
     };
-    let answer = together::fact(client, read).await?;
+    let answer = cross_check::fact(client, read).await?;
     Ok(answer.despite_doubts("an unblocked key is watched anew before it signs"))
 }
 
@@ -156,7 +156,7 @@ async fn floor_request(
 
 async fn signs(client: &ClusterClient) -> JobResult<bool> {
     let is_ready = |status: &ClusterStatus| ClusterHealth::of(status).ready_count() > 0;
-    Ok(together::fact(client, is_ready)
+    Ok(cross_check::fact(client, is_ready)
         .await?
         .certain()
         .unwrap_or(false))

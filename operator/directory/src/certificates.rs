@@ -1,9 +1,9 @@
-//! Generates keys, certificates and certificate requests, and places them in the holders' folders.
+//! Generates keys, certificates and certificate requests, and places them in the principals' folders.
 
 use crate::batch::Batch;
 use crate::certs::{Authority, Key, Validity};
-use crate::holder::{Bundle, Ca, Holder};
 use crate::plan::Plan;
+use crate::principal::{Bundle, Ca, Principal};
 use crate::warning::{Warn, Warning};
 use consigner_base::durable::{PUBLIC, SECRET};
 use consigner_base::error::{Context as _, Result};
@@ -35,15 +35,20 @@ impl Issuers {
         })
     }
 
-    /// Loads the CAs that issue these holders' certificates, and warns about each CA that expires
+    /// Loads the CAs that issue these principals' certificates, and warns about each CA that expires
     /// before a new certificate would.
-    pub fn open(holders: &[Holder], days: u16, batch: &Batch, warn: Warn<'_>) -> Result<Self> {
+    pub fn open(
+        principals: &[Principal],
+        days: u16,
+        batch: &Batch,
+        warn: Warn<'_>,
+    ) -> Result<Self> {
         let validity = Validity::days(days);
         let mut authorities = BTreeMap::new();
 
         for ca in Ca::ALL
             .into_iter()
-            .filter(|ca| holders.iter().any(|holder| holder.issuer == *ca))
+            .filter(|ca| principals.iter().any(|principal| principal.issuer == *ca))
         {
             let name = ca.name();
             let authority = Authority::open(
@@ -79,11 +84,11 @@ impl Issuers {
         })
     }
 
-    /// Warns about each CA that the holders do not trust yet. That happens if its files were
+    /// Warns about each CA that the principals do not trust yet. That happens if its files were
     /// swapped by hand, skipping the rotation steps that keep a running cluster signing.
-    pub fn warn_if_distrusted(&self, holders: &[Holder], batch: &Batch, warn: Warn<'_>) {
+    pub fn warn_if_distrusted(&self, principals: &[Principal], batch: &Batch, warn: Warn<'_>) {
         for (ca, authority) in &self.authorities {
-            if find_holder_not_trusting(holders, *ca, authority, batch).is_some() {
+            if find_principal_not_trusting(principals, *ca, authority, batch).is_some() {
                 warn(Warning::CaNotTrusted(*ca));
             }
         }
@@ -99,15 +104,15 @@ impl Issuers {
         )
     }
 
-    pub fn issue(&self, holder: &Holder, key: &Key, batch: &mut Batch) -> Result<()> {
+    pub fn issue(&self, principal: &Principal, key: &Key, batch: &mut Batch) -> Result<()> {
         let authority = self
             .authorities
-            .get(&holder.issuer)
+            .get(&principal.issuer)
             .context("its CA is not loaded")?;
         install_certificate(
-            holder,
+            principal,
             key,
-            &authority.issue(&holder.subject, key, self.validity)?,
+            &authority.issue(&principal.subject, key, self.validity)?,
             batch,
         )
     }
@@ -133,18 +138,22 @@ pub fn create_authority(
     Ok(authority)
 }
 
-/// Gives each holder a new key, and a certificate or, without issuers, a request.
-pub fn enroll(holders: &[Holder], issuers: Option<&Issuers>, batch: &mut Batch) -> Result<()> {
-    for holder in holders {
+/// Gives each principal a new key, and a certificate or, without issuers, a request.
+pub fn enroll(
+    principals: &[Principal],
+    issuers: Option<&Issuers>,
+    batch: &mut Batch,
+) -> Result<()> {
+    for principal in principals {
         let key = Key::generate()?;
-        batch.create(&holder.key_file, key.pem(), SECRET);
-        add_password(holder, batch)?;
+        batch.create(&principal.key_file, key.pem(), SECRET);
+        add_password(principal, batch)?;
 
         match issuers {
-            Some(issuers) => issuers.issue(holder, &key, batch)?,
+            Some(issuers) => issuers.issue(principal, &key, batch)?,
             None => batch.create(
-                &holder.request_file(),
-                key.request(&holder.subject)?,
+                &principal.request_file(),
+                key.request(&principal.subject)?,
                 PUBLIC,
             ),
         }
@@ -152,19 +161,19 @@ pub fn enroll(holders: &[Holder], issuers: Option<&Issuers>, batch: &mut Batch) 
     Ok(())
 }
 
-/// Generates a new key for a holder, and issues a certificate for it.
-pub fn replace_key(holder: &Holder, issuers: &Issuers, batch: &mut Batch) -> Result<()> {
+/// Generates a new key for a principal, and issues a certificate for it.
+pub fn replace_key(principal: &Principal, issuers: &Issuers, batch: &mut Batch) -> Result<()> {
     let key = Key::generate()?;
-    add_password(holder, batch)?;
-    issuers.issue(holder, &key, batch)?;
-    batch.replace(&holder.key_file, key.pem(), SECRET);
+    add_password(principal, batch)?;
+    issuers.issue(principal, &key, batch)?;
+    batch.replace(&principal.key_file, key.pem(), SECRET);
     Ok(())
 }
 
-/// Generates the holder's PKCS#12 password. An existing one is kept, because clients have it in
+/// Generates the principal's PKCS#12 password. An existing one is kept, because clients have it in
 /// their configuration.
-fn add_password(holder: &Holder, batch: &mut Batch) -> Result<()> {
-    if let Some(Bundle::Pkcs12 { password_file, .. }) = &holder.bundle
+fn add_password(principal: &Principal, batch: &mut Batch) -> Result<()> {
+    if let Some(Bundle::Pkcs12 { password_file, .. }) = &principal.bundle
         && !batch.path(password_file).exists()
     {
         // No line end: some clients would take it as part of the password.
@@ -173,21 +182,21 @@ fn add_password(holder: &Holder, batch: &mut Batch) -> Result<()> {
     Ok(())
 }
 
-/// Writes a certificate chain into the holder's folder in every format that the holder uses, along
-/// with the CA certificates that the holder trusts.
+/// Writes a certificate chain into the principal's folder in every format that the principal uses, along
+/// with the CA certificates that the principal trusts.
 pub fn install_certificate(
-    holder: &Holder,
+    principal: &Principal,
     key: &Key,
     chain: &str,
     batch: &mut Batch,
 ) -> Result<()> {
-    let trusted = holder
+    let trusted = principal
         .trusts
         .iter()
         .map(|(ca, trust_file)| Ok((trust_file, trusted_certificates(*ca, batch)?)));
     let trusted = trusted.collect::<Result<Vec<_>>>()?;
 
-    match &holder.bundle {
+    match &principal.bundle {
         Some(Bundle::Pem { file }) => {
             batch.replace(
                 file,
@@ -202,7 +211,7 @@ pub fn install_certificate(
             let password = batch.read(password_file)?;
             batch.replace(
                 file,
-                key.pkcs12(&holder.subject.name, chain, password.trim_end())?,
+                key.pkcs12(&principal.subject.name, chain, password.trim_end())?,
                 SECRET,
             );
         }
@@ -212,7 +221,7 @@ pub fn install_certificate(
     for (trust_file, certificates) in trusted {
         batch.replace(trust_file, certificates, PUBLIC);
     }
-    batch.replace(&holder.cert_file, chain, PUBLIC);
+    batch.replace(&principal.cert_file, chain, PUBLIC);
     Ok(())
 }
 
@@ -228,21 +237,21 @@ pub fn trusted_certificates(ca: Ca, batch: &Batch) -> Result<String> {
     Ok(certificates)
 }
 
-/// The first holder whose trust file for the group `ca` does not contain `authority`.
-pub fn find_holder_not_trusting<'a>(
-    holders: &'a [Holder],
+/// The first principal whose trust file for the group `ca` does not contain `authority`.
+pub fn find_principal_not_trusting<'a>(
+    principals: &'a [Principal],
     ca: Ca,
     authority: &Authority,
     batch: &Batch,
-) -> Option<&'a Holder> {
+) -> Option<&'a Principal> {
     let lacks_authority = |trust_file: &str| {
         authority
             .is_in(&batch.path(trust_file))
             .is_ok_and(|is_in| !is_in)
     };
-    holders
+    principals
         .iter()
-        .find(|holder| holder.trust_file_for(ca).is_some_and(lacks_authority))
+        .find(|principal| principal.trust_file_for(ca).is_some_and(lacks_authority))
 }
 
 /// Reads certificates that the operator supplied, normalised so that curl and HAProxy can read them

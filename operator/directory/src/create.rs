@@ -4,11 +4,11 @@ use crate::batch::{self, Batch};
 use crate::certificates::{Issuers, enroll, random_hex};
 use crate::fee_recipients::FeeRecipient;
 use crate::formation::{self, Formation};
-use crate::holder::Holder;
 use crate::host::Host;
 use crate::plan::{
     NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN,
 };
+use crate::principal::Principal;
 use crate::protection::{self, ProtectionChoice};
 use crate::read::record_revision;
 use crate::sidecar::{self, Client};
@@ -147,8 +147,8 @@ pub fn create(dir: &Path, cluster: &NewCluster, warn: Warn<'_>) -> JobResult<Cre
         .map(|days| Issuers::create(&plan, days, &mut batch))
         .transpose()?;
 
-    let holders = Holder::all(&plan);
-    enroll(&holders, issuers.as_ref(), &mut batch)?;
+    let principals = Principal::all(&plan);
+    enroll(&principals, issuers.as_ref(), &mut batch)?;
     for node in &plan.nodes {
         derive::add_common_files(&plan, node, &mut batch)?;
     }

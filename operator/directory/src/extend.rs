@@ -3,9 +3,9 @@
 use crate::batch::Batch;
 use crate::certificates::{Issuers, enroll};
 use crate::goal::NO_MEMBER;
-use crate::holder::Holder;
 use crate::host::Host;
 use crate::plan::{Node, OPERATOR, Plan};
+use crate::principal::Principal;
 use crate::read::record_revision;
 use crate::sidecar::{self, Client};
 use crate::warning::Warn;
@@ -22,7 +22,7 @@ use std::path::Path;
 pub struct Extended {
     pub plan: Plan,
     /// The new keys. If the operator's own CA signs, they have only requests so far.
-    pub holders: Vec<Holder>,
+    pub principals: Vec<Principal>,
     /// Whether the nodes learn of a new operator of threshold keys only by a restart.
     pub has_new_threshold_admin: bool,
 }
@@ -50,9 +50,9 @@ pub fn add_client(dir: &Path, client: &Client, warn: Warn<'_>) -> JobResult<Exte
     plan.check().map_err(usage)?;
     sidecar::set_hosts(&mut plan, std::slice::from_ref(client), warn)?;
 
-    let holders = [Holder::client(name)];
-    let batch = batch_for_new_holders(&plan, dir, &holders, warn)?;
-    write_changes((old_plan, lock), plan, holders.into(), batch, warn)
+    let principals = [Principal::client(name)];
+    let batch = batch_for_new_principals(&plan, dir, &principals, warn)?;
+    write_changes((old_plan, lock), plan, principals.into(), batch, warn)
 }
 
 pub fn add_admin(dir: &Path, name: &str, role: &str, warn: Warn<'_>) -> JobResult<Extended> {
@@ -69,12 +69,12 @@ pub fn add_admin(dir: &Path, name: &str, role: &str, warn: Warn<'_>) -> JobResul
         plan.limited_roles.insert(name.to_owned(), role.to_owned());
     }
 
-    let holders = [Holder::admin(&plan, name)];
-    let mut batch = batch_for_new_holders(&plan, dir, &holders, warn)?;
+    let principals = [Principal::admin(&plan, name)];
+    let mut batch = batch_for_new_principals(&plan, dir, &principals, warn)?;
     if plan.threshold_admins() != old_plan.threshold_admins() {
         pending::mark_restart_needed(&plan, &mut batch);
     }
-    write_changes((old_plan, lock), plan, holders.into(), batch, warn)
+    write_changes((old_plan, lock), plan, principals.into(), batch, warn)
 }
 
 pub fn add_node(dir: &Path, new: &NewNode, warn: Warn<'_>) -> JobResult<AddedNode> {
@@ -93,14 +93,14 @@ pub fn add_node(dir: &Path, new: &NewNode, warn: Warn<'_>) -> JobResult<AddedNod
     shared::read_settings(&mut plan, dir)?;
     lockout::check_shared_lists(&plan)?;
 
-    let holders = Holder::of_node(&plan, &node);
-    let mut batch = batch_for_new_holders(&plan, dir, &holders, warn)?;
-    revoke::save_replaced(&Holder::removed(&old_plan, &plan), &mut batch);
+    let principals = Principal::of_node(&plan, &node);
+    let mut batch = batch_for_new_principals(&plan, dir, &principals, warn)?;
+    revoke::save_replaced(&Principal::removed(&old_plan, &plan), &mut batch);
     derive::add_common_files(&plan, &node, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
 
     Ok(AddedNode {
-        extended: write_changes((old_plan, lock), plan, holders.into(), batch, warn)?,
+        extended: write_changes((old_plan, lock), plan, principals.into(), batch, warn)?,
         node,
         unlisted_address,
     })
@@ -202,11 +202,11 @@ fn new_node(dir: &Path, new: &NewNode, plan: &Plan) -> JobResult<Node> {
     })
 }
 
-/// A batch with the keys of new holders, and their certificates or requests.
-fn batch_for_new_holders(
+/// A batch with the keys of new principals, and their certificates or requests.
+fn batch_for_new_principals(
     plan: &Plan,
     dir: &Path,
-    holders: &[Holder],
+    principals: &[Principal],
     warn: Warn<'_>,
 ) -> JobResult<Batch> {
     plan.check().map_err(usage)?;
@@ -214,9 +214,9 @@ fn batch_for_new_holders(
     let mut batch = Batch::new(dir);
     let issuers = plan
         .days
-        .map(|days| Issuers::open(holders, days, &batch, warn))
+        .map(|days| Issuers::open(principals, days, &batch, warn))
         .transpose()?;
-    enroll(holders, issuers.as_ref(), &mut batch)?;
+    enroll(principals, issuers.as_ref(), &mut batch)?;
     Ok(batch)
 }
 
@@ -224,7 +224,7 @@ fn batch_for_new_holders(
 fn write_changes(
     (old_plan, lock): (Plan, File),
     plan: Plan,
-    holders: Vec<Holder>,
+    principals: Vec<Principal>,
     mut batch: Batch,
     warn: Warn<'_>,
 ) -> JobResult<Extended> {
@@ -238,6 +238,6 @@ fn write_changes(
     Ok(Extended {
         has_new_threshold_admin: plan.threshold_admins() != old_plan.threshold_admins(),
         plan,
-        holders,
+        principals,
     })
 }

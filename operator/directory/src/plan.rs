@@ -425,7 +425,7 @@ fn read_error(dir: &Path, error: &std::io::Error) -> JobError {
 }
 
 /// Parses the name of a client or an administrator, which also names a folder.
-pub fn parse_holder_name(text: &str) -> Result<String, String> {
+pub fn parse_principal_name(text: &str) -> Result<String, String> {
     let name = values::name(text.trim())
         .filter(|name| name.starts_with(|c: char| c.is_ascii_alphanumeric()));
     name.ok_or_else(|| {

@@ -6,8 +6,8 @@ use crate::goal::{
     self, BACKUP_PASSPHRASE, BALANCER_SETTINGS, File, FileKind, Goal, LOCALHOST, MasterKey,
     NO_MEMBER, NODE_FOLDER, NODE_SETTINGS, Service, Target,
 };
-use crate::holder::{API_CRL, Holder, PEER_CRL};
 use crate::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, VAULT_CA, VAULT_TOKEN};
+use crate::principal::{API_CRL, PEER_CRL, Principal};
 use crate::retired::Retired;
 use crate::revisions::Revisions;
 use crate::warning::{Warn, Warning};
@@ -181,7 +181,11 @@ impl<'a> Directory<'a> {
     /// It leaves out the keys of callers, which an administrator's copy may lack.
     fn checksum(&self) -> String {
         let mut files = vec![PLAN_FILE.to_owned(), texts::HAPROXY_FILE.to_owned()];
-        files.extend(Holder::all(&self.plan).into_iter().map(|it| it.cert_file));
+        files.extend(
+            Principal::all(&self.plan)
+                .into_iter()
+                .map(|it| it.cert_file),
+        );
         files.extend(
             self.plan
                 .active_clients()
@@ -260,7 +264,7 @@ impl<'a> Directory<'a> {
             );
         }
         for (name, host) in plan.sidecars() {
-            self.check_credentials(&Holder::client(name))?;
+            self.check_credentials(&Principal::client(name))?;
             let folder = format!("clients/{name}");
             let metrics = Some(crate::sidecar::METRICS_FILE)
                 .filter(|it| self.dir.join(&folder).join(it).exists());
@@ -274,7 +278,7 @@ impl<'a> Directory<'a> {
 
         let is_optional = plan.balancer.is_loopback();
         if !is_optional || Path::new(texts::HAPROXY_CERTIFICATES).exists() {
-            self.check_credentials(&Holder::balancer())?;
+            self.check_credentials(&Principal::balancer())?;
             let mut files = self.read("haproxy", BALANCER_FILES, FileKind::Reloaded)?;
             files.extend(self.read("haproxy", [BALANCER_SETTINGS], FileKind::ReadAtStart)?);
             add(
@@ -321,7 +325,7 @@ impl<'a> Directory<'a> {
 
     fn timer_files(&self, admin: &str) -> JobResult<Files> {
         let plan = &self.plan;
-        self.check_credentials(&Holder::admin(plan, admin))?;
+        self.check_credentials(&Principal::admin(plan, admin))?;
         let names = CALLER_FILES
             .into_iter()
             .chain(plan.has_threshold_keys.then_some(HOLDER_LIST_FILE));
@@ -329,9 +333,10 @@ impl<'a> Directory<'a> {
     }
 
     /// A service that runs ignores unusable files, and would fail only at its next start.
-    fn check_credentials(&self, holder: &Holder) -> JobResult<()> {
+    fn check_credentials(&self, principal: &Principal) -> JobResult<()> {
         let check = || -> Result<()> {
-            let [cert, key] = [&holder.cert_file, &holder.key_file].map(|it| self.dir.join(it));
+            let [cert, key] =
+                [&principal.cert_file, &principal.key_file].map(|it| self.dir.join(it));
             pem::private_key(&key)?;
             let leaf = pem::certificates(&cert)?
                 .first()
@@ -344,14 +349,14 @@ impl<'a> Directory<'a> {
                     key.display()
                 );
             }
-            for (_, ca) in &holder.trusts {
+            for (_, ca) in &principal.trusts {
                 pem::certificates(&self.dir.join(ca))?;
             }
             Ok(())
         };
         check().map_err(|error| {
             let cure = match self.plan.days {
-                Some(_) => format!("renew --new-key {}", holder.subject.name),
+                Some(_) => format!("renew --new-key {}", principal.subject.name),
                 None => "collect".to_owned(),
             };
             failed(format!(
@@ -362,8 +367,8 @@ impl<'a> Directory<'a> {
 
     fn check_folder(&self, node: &Node) -> JobResult<()> {
         let name = node.name();
-        for holder in Holder::of_node(&self.plan, node) {
-            self.check_credentials(&holder)?;
+        for principal in Principal::of_node(&self.plan, node) {
+            self.check_credentials(&principal)?;
         }
         for list in [API_CRL, PEER_CRL]
             .iter()

@@ -3,8 +3,8 @@
 use crate::batch::Batch;
 use crate::certificates::{Issuers, install_certificate, read_certificates, replace_key};
 use crate::certs::{Key, Usage};
-use crate::holder::{Ca, Holder};
 use crate::plan::Plan;
+use crate::principal::{Ca, Principal};
 use crate::read::record_revision;
 use crate::warning::{Warn, Warning};
 use crate::{migrate, pending, replace_ca, revoke};
@@ -48,7 +48,7 @@ impl CaStep {
 /// Certificates that were put into the folders. Each failure was a [`Warning::NoCertificate`].
 pub struct Placed {
     /// All that were due.
-    pub holders: Vec<Holder>,
+    pub principals: Vec<Principal>,
     pub count: usize,
 }
 
@@ -82,21 +82,21 @@ pub fn renew(dir: &Path, renewal: &Renewal, warn: Warn<'_>) -> JobResult<Renewed
     }
     migrate::retire_scripts(&plan, dir)?;
 
-    let mut holders = Holder::all(&plan);
+    let mut principals = Principal::all(&plan);
     let days = renewal.days.unwrap_or(original_days);
     let new_keys = &renewal.new_keys;
     let issued = match renewal.ca_step {
         Some(CaStep::Add(ca)) => replace_ca::add(&plan, ca, dir).map(|()| None)?,
         Some(CaStep::Drop(ca)) => replace_ca::drop_previous(&plan, ca, dir).map(|()| None)?,
         Some(CaStep::Switch(ca)) => {
-            holders.retain(|holder| holder.issuer == ca);
-            check_names(&holders, new_keys)?;
+            principals.retain(|principal| principal.issuer == ca);
+            check_names(&principals, new_keys)?;
             replace_ca::switch(&plan, ca, dir)?;
-            Some(reissue(&plan, dir, holders, days, new_keys, warn)?)
+            Some(reissue(&plan, dir, principals, days, new_keys, warn)?)
         }
         None => {
-            check_names(&holders, new_keys)?;
-            Some(reissue(&plan, dir, holders, days, new_keys, warn)?)
+            check_names(&principals, new_keys)?;
+            Some(reissue(&plan, dir, principals, days, new_keys, warn)?)
         }
     };
 
@@ -113,14 +113,15 @@ pub fn renew(dir: &Path, renewal: &Renewal, warn: Warn<'_>) -> JobResult<Renewed
     Ok(Renewed { plan, issued })
 }
 
-fn check_names(holders: &[Holder], new_keys: &[String]) -> JobResult<()> {
-    if let Some(unknown) = new_keys
-        .iter()
-        .find(|name| !holders.iter().any(|holder| holder.matches_name(name)))
-    {
-        let names: Vec<&str> = holders
+fn check_names(principals: &[Principal], new_keys: &[String]) -> JobResult<()> {
+    if let Some(unknown) = new_keys.iter().find(|name| {
+        !principals
             .iter()
-            .map(|holder| holder.subject.name.as_str())
+            .any(|principal| principal.matches_name(name))
+    }) {
+        let names: Vec<&str> = principals
+            .iter()
+            .map(|principal| principal.subject.name.as_str())
             .collect();
         return Err(usage(format!(
             "--new-key {unknown}: there is no such certificate, only {}",
@@ -130,27 +131,27 @@ fn check_names(holders: &[Holder], new_keys: &[String]) -> JobResult<()> {
     Ok(())
 }
 
-/// Issues new certificates to these holders, with new keys for those named in `new_keys`.
+/// Issues new certificates to these principals, with new keys for those named in `new_keys`.
 fn reissue(
     plan: &Plan,
     dir: &Path,
-    holders: Vec<Holder>,
+    principals: Vec<Principal>,
     days: u16,
     new_keys: &[String],
     warn: Warn<'_>,
 ) -> JobResult<(Placed, String)> {
     let mut batch = Batch::new(dir);
-    let issuers = Issuers::open(&holders, days, &batch, warn)?;
-    issuers.warn_if_distrusted(&holders, &batch, warn);
-    revoke::save_replaced(&holders, &mut batch);
+    let issuers = Issuers::open(&principals, days, &batch, warn)?;
+    issuers.warn_if_distrusted(&principals, &batch, warn);
+    revoke::save_replaced(&principals, &mut batch);
     revoke::sign_crls(plan, &mut batch)?;
 
-    let placed = certify_each(holders, warn, |holder| {
-        if new_keys.iter().any(|name| holder.matches_name(name)) {
-            return replace_key(holder, &issuers, &mut batch);
+    let placed = certify_each(principals, warn, |principal| {
+        if new_keys.iter().any(|name| principal.matches_name(name)) {
+            return replace_key(principal, &issuers, &mut batch);
         }
-        let key = Key::read(&batch.path(&holder.key_file))?;
-        issuers.issue(holder, &key, &mut batch)
+        let key = Key::read(&batch.path(&principal.key_file))?;
+        issuers.issue(principal, &key, &mut batch)
     });
     batch.write()?;
     Ok((placed, issuers.earliest_expiry()))
@@ -166,7 +167,7 @@ pub fn collect(dir: &Path, warn: Warn<'_>) -> JobResult<Collected> {
         )));
     }
 
-    let holders = Holder::all(&plan);
+    let principals = Principal::all(&plan);
     let mut batch = Batch::new(dir);
 
     for ca in Ca::ALL {
@@ -180,14 +181,14 @@ pub fn collect(dir: &Path, warn: Warn<'_>) -> JobResult<Collected> {
         check_no_private_key(&batch, &ca.cert_file()).map_err(usage)?;
     }
 
-    let is_renewal = holders
+    let is_renewal = principals
         .iter()
-        .all(|holder| batch.path(&holder.cert_file).exists());
-    let placed = certify_each(holders, warn, |holder| {
-        let key = Key::read(&batch.path(&holder.key_file))?;
-        check_signed(holder, &key, &batch)?;
-        let chain = read_certificates(&batch, &holder.signed_file())?;
-        install_certificate(holder, &key, &chain, &mut batch)
+        .all(|principal| batch.path(&principal.cert_file).exists());
+    let placed = certify_each(principals, warn, |principal| {
+        let key = Key::read(&batch.path(&principal.key_file))?;
+        check_signed(principal, &key, &batch)?;
+        let chain = read_certificates(&batch, &principal.signed_file())?;
+        install_certificate(principal, &key, &chain, &mut batch)
     });
     batch.write()?;
 
@@ -200,35 +201,35 @@ pub fn collect(dir: &Path, warn: Warn<'_>) -> JobResult<Collected> {
     })
 }
 
-/// Runs `certify` for each holder, and goes on after a failure.
+/// Runs `certify` for each principal, and goes on after a failure.
 fn certify_each(
-    holders: Vec<Holder>,
+    principals: Vec<Principal>,
     warn: Warn<'_>,
-    mut certify: impl FnMut(&Holder) -> Result<()>,
+    mut certify: impl FnMut(&Principal) -> Result<()>,
 ) -> Placed {
     let mut count = 0;
-    for holder in &holders {
-        match certify(holder) {
+    for principal in &principals {
+        match certify(principal) {
             Ok(()) => count += 1,
             Err(error) => warn(Warning::NoCertificate {
-                title: holder.title(),
+                title: principal.title(),
                 reason: error.to_string(),
             }),
         }
     }
-    Placed { holders, count }
+    Placed { principals, count }
 }
 
-/// Checks that the certificate signed by the operator's CA matches the holder's request.
-fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
-    let path = batch.path(&holder.signed_file());
+/// Checks that the certificate signed by the operator's CA matches the principal's request.
+fn check_signed(principal: &Principal, key: &Key, batch: &Batch) -> Result<()> {
+    let path = batch.path(&principal.signed_file());
     let file = path.display();
-    let advice = format!("have your CA sign {} unchanged", holder.request_file());
+    let advice = format!("have your CA sign {} unchanged", principal.request_file());
 
     if !path.exists() {
         bail!("{file} is missing: {advice}");
     }
-    check_no_private_key(batch, &holder.signed_file())?;
+    check_no_private_key(batch, &principal.signed_file())?;
 
     let leaf = pem::certificates(&path)?
         .first()
@@ -238,14 +239,14 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
         bail!("the first certificate in {file} is for another key: {advice}");
     }
 
-    if leaf.name != holder.subject.name {
+    if leaf.name != principal.subject.name {
         bail!(
             "{file} has the common name {:?}, not {}: {advice}",
             leaf.name,
-            holder.subject.name
+            principal.subject.name
         );
     }
-    if let Some(host) = holder
+    if let Some(host) = principal
         .subject
         .hosts
         .iter()
@@ -259,7 +260,7 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
     let has_uri = |uri| {
         PeerCertificate::parse(&leaf.der.as_slice().into()).is_ok_and(|it| it.uris.contains(uri))
     };
-    if let Some(uri) = holder.subject.uris.iter().find(|uri| !has_uri(*uri)) {
+    if let Some(uri) = principal.subject.uris.iter().find(|uri| !has_uri(*uri)) {
         bail!(
             "{file} lacks the URI {uri}: {advice}, with its extensions (openssl: -copy_extensions copy)"
         );
@@ -272,12 +273,12 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
         );
     }
 
-    let sides: &[Side] = match holder.subject.usage {
+    let sides: &[Side] = match principal.subject.usage {
         Usage::Server => &[Side::Server],
         Usage::Client => &[Side::Client],
         Usage::Peer => &[Side::Server, Side::Client],
     };
-    let ca = batch.path(&holder.issuer.cert_file());
+    let ca = batch.path(&principal.issuer.cert_file());
     if let Err(error) = sides
         .iter()
         .try_for_each(|side| verify_chain(&path, &ca, *side))

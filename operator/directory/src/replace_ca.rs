@@ -12,11 +12,11 @@
 
 use crate::batch::Batch;
 use crate::certificates::{
-    ca_name, create_authority, find_holder_not_trusting, random_hex, trusted_certificates,
+    ca_name, create_authority, find_principal_not_trusting, random_hex, trusted_certificates,
 };
 use crate::certs::{Authority, Usage};
-use crate::holder::{Ca, Holder};
 use crate::plan::Plan;
+use crate::principal::{Ca, Principal};
 use crate::revoke;
 use consigner_base::durable::{PUBLIC, sync_parent};
 use consigner_base::error::{Context as _, Result, one_line};
@@ -58,9 +58,9 @@ pub fn switch(plan: &Plan, ca: Ca, dir: &Path) -> JobResult<()> {
         if !any_exists(dir, &ca.next_files()) {
             return Err(not_added_error());
         }
-        let holders = Holder::all(plan);
+        let principals = Principal::all(plan);
         let next_ca = open_next(ca, dir)?;
-        if find_holder_not_trusting(&holders, ca, &next_ca, &Batch::new(dir)).is_some() {
+        if find_principal_not_trusting(&principals, ca, &next_ca, &Batch::new(dir)).is_some() {
             return Err(not_added_error());
         }
     }
@@ -103,12 +103,12 @@ pub fn drop_previous(plan: &Plan, ca: Ca, dir: &Path) -> JobResult<()> {
     }
 
     let ca_file = dir.join(ca.cert_file());
-    for holder in Holder::all(plan)
+    for principal in Principal::all(plan)
         .iter()
-        .filter(|holder| holder.issuer == ca)
+        .filter(|principal| principal.issuer == ca)
     {
-        let cert_file = dir.join(&holder.cert_file);
-        let side = if holder.subject.usage == Usage::Client {
+        let cert_file = dir.join(&principal.cert_file);
+        let side = if principal.subject.usage == Usage::Client {
             Side::Client
         } else {
             Side::Server
@@ -117,7 +117,7 @@ pub fn drop_previous(plan: &Plan, ca: Ca, dir: &Path) -> JobResult<()> {
         if cert_file.exists()
             && let Err(error) = verify_chain(&cert_file, &ca_file, side)
         {
-            let title = holder.title();
+            let title = principal.title();
             let error = one_line(&error);
             return Err(usage(format!(
                 "{title} would be locked out: {error}. Run --switch-ca {name} again"
@@ -158,9 +158,9 @@ fn write_trust_files(plan: &Plan, ca: Ca, dir: &Path) -> Result<()> {
     let mut batch = Batch::new(dir);
     let certificates = trusted_certificates(ca, &batch)?;
 
-    for trust_file in Holder::all(plan)
+    for trust_file in Principal::all(plan)
         .iter()
-        .filter_map(|holder| holder.trust_file_for(ca))
+        .filter_map(|principal| principal.trust_file_for(ca))
     {
         batch.replace(trust_file, &certificates, PUBLIC);
     }

@@ -8,9 +8,9 @@ use crate::certificates::{Issuers, enroll, random_hex};
 use crate::create::check_empty;
 use crate::extend::extend_allowlist;
 use crate::goal::{BACKUP_PASSPHRASE, NO_MEMBER};
-use crate::holder::Holder;
 use crate::host::Host;
 use crate::plan::{FormerCluster, Node, Plan};
+use crate::principal::Principal;
 use crate::protection::{self, ProtectionChoice};
 use crate::read::record_revision;
 use crate::restore_record::{RECORD_FILE, Record};
@@ -30,7 +30,7 @@ use std::path::Path;
 pub struct Successor {
     pub plan: Plan,
     /// The keys of the nodes on new hosts.
-    pub added: Vec<Holder>,
+    pub added: Vec<Principal>,
 }
 
 /// Writes the directory `to` from the lost cluster's `dir`. Without `hosts`, it keeps the old ones.
@@ -83,13 +83,13 @@ pub fn write_successor(
         // Do not keep the old mode: removable media often show every file as world-readable.
         batch.create(&file, batch::read_bytes(&source.path(&file))?, SECRET);
     }
-    let added = Holder::removed(&plan, &old);
+    let added = Principal::removed(&plan, &old);
     let issuers = plan
         .days
         .map(|days| Issuers::open(&added, days, &source, warn))
         .transpose()?;
     enroll(&added, issuers.as_ref(), &mut batch)?;
-    revoke::save_replaced_from(dir, &Holder::removed(&old, &plan), &mut batch);
+    revoke::save_replaced_from(dir, &Principal::removed(&old, &plan), &mut batch);
     for node in &plan.nodes {
         derive::add_common_files(&plan, node, &mut batch)?;
     }
@@ -178,7 +178,7 @@ fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
     }
 
     let mut record = Record::after(dir, cluster, members, left)?;
-    record.told.deleted.extend(register::withheld_keys(dir)?);
+    record.flags.deleted.extend(register::withheld_keys(dir)?);
     Ok(record)
 }
 
@@ -233,7 +233,7 @@ fn is_inside(path: &Path, dir: &Path) -> Result<bool> {
 fn files_to_copy(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
     let mut files = BTreeSet::from([shared::SETTINGS_FILE, BACKUP_PASSPHRASE].map(str::to_owned));
     files.extend(plan.common_files().into_iter().map(str::to_owned));
-    files.extend(Holder::all(plan).iter().flat_map(Holder::files));
+    files.extend(Principal::all(plan).iter().flat_map(Principal::files));
     files.extend(shared::list_files(source.dir())?);
 
     for folder in ["ca", revoke::REPLACED, revoke::REVOKED, "requests"]

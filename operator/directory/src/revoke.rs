@@ -10,8 +10,8 @@
 use crate::batch::Batch;
 use crate::certs::{Authority, Key};
 use crate::checksum;
-use crate::holder::{API_CRL, Ca, Holder, PEER_CRL};
 use crate::plan::Plan;
+use crate::principal::{API_CRL, Ca, PEER_CRL, Principal};
 use crate::retired::Retired;
 use consigner_base::durable::PUBLIC;
 use consigner_base::error::{Context as _, Result};
@@ -20,25 +20,25 @@ use consigner_client::job::{JobResult, usage};
 use consigner_net::tls::CertificateInfo;
 use std::path::Path;
 
-/// The folder of certificates that were renewed, or whose holder was retired or removed. Each is a
+/// The folder of certificates that were renewed, or whose principal was retired or removed. Each is a
 /// file `SERIAL.der`.
 pub const REPLACED: &str = "ca/replaced";
 
 /// The folder of revoked certificates, in the same form.
 pub const REVOKED: &str = "ca/revoked";
 
-/// Saves the current certificates of these holders in [`REPLACED`], so that they can still be
+/// Saves the current certificates of these principals in [`REPLACED`], so that they can still be
 /// revoked later.
-pub fn save_replaced(holders: &[Holder], batch: &mut Batch) {
+pub fn save_replaced(principals: &[Principal], batch: &mut Batch) {
     let dir = batch.dir().to_owned();
-    save_replaced_from(&dir, holders, batch);
+    save_replaced_from(&dir, principals, batch);
 }
 
-/// Like [`save_replaced`], for the holders of another directory.
-pub fn save_replaced_from(dir: &Path, holders: &[Holder], batch: &mut Batch) {
-    for holder in holders {
+/// Like [`save_replaced`], for the principals of another directory.
+pub fn save_replaced_from(dir: &Path, principals: &[Principal], batch: &mut Batch) {
+    for principal in principals {
         // Tolerate a missing or damaged certificate, since that is one reason to renew.
-        let chain = pem::certificates(&dir.join(&holder.cert_file)).unwrap_or_default();
+        let chain = pem::certificates(&dir.join(&principal.cert_file)).unwrap_or_default();
         if let Some(certificate) = chain.first().and_then(|der| CertificateInfo::parse(der)) {
             save(REPLACED, &certificate, batch);
         }
@@ -70,10 +70,10 @@ fn load_unexpired(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
 /// Revokes the replaced certificates with this name. Those for a key that is still in use stay
 /// valid, because a running host may still present them.
 pub fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> JobResult<()> {
-    let current_keys = Holder::all(plan)
+    let current_keys = Principal::all(plan)
         .iter()
-        .filter(|holder| holder.matches_name(name))
-        .map(|holder| Key::read(&batch.path(&holder.key_file)))
+        .filter(|principal| principal.matches_name(name))
+        .map(|principal| Key::read(&batch.path(&principal.key_file)))
         .collect::<Result<Vec<_>>>()?;
 
     // A node has two certificates. It may have been removed from the plan, so only its name shows

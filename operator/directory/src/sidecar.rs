@@ -2,7 +2,7 @@
 
 use crate::batch::Batch;
 use crate::host::Host;
-use crate::plan::{Plan, parse_holder_name};
+use crate::plan::{Plan, parse_principal_name};
 use crate::warning::{Warn, Warning};
 use crate::{shared, texts};
 use consigner_base::error::Error;
@@ -39,7 +39,7 @@ impl Client {
             );
         }
         Ok(Self {
-            name: parse_holder_name(name)?,
+            name: parse_principal_name(name)?,
             host,
         })
     }

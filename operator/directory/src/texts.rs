@@ -1,8 +1,8 @@
 //! The text files generated from a plan: each node's configuration, the balancer's file, profiles
 //! and the first policy.
 
-use crate::holder::{API_CRL, PEER_CRL, api_name};
 use crate::plan::{Node, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN};
+use crate::principal::{API_CRL, PEER_CRL, api_name};
 use consigner_api::ClientPolicy;
 use consigner_base::durable::Mode;
 use consigner_base::output::shell_word;

@@ -4,8 +4,8 @@
 use crate::batch::Batch;
 use crate::certificates::Issuers;
 use crate::certs::Key;
-use crate::holder::{Ca, Holder, api_name};
 use crate::plan::{Node, Plan};
+use crate::principal::{Ca, Principal, api_name};
 use crate::revoke;
 use crate::warning::{Warn, Warning};
 use consigner_base::durable::PUBLIC;
@@ -70,8 +70,8 @@ pub fn mark_admins(plan: &Plan, batch: &mut Batch, warn: Warn<'_>) -> Result<()>
     Ok(())
 }
 
-pub fn admins(plan: &Plan) -> Vec<Holder> {
-    let mut holders = Holder::all(plan);
-    holders.retain(|holder| holder.issuer == Ca::Admins);
-    holders
+pub fn admins(plan: &Plan) -> Vec<Principal> {
+    let mut principals = Principal::all(plan);
+    principals.retain(|principal| principal.issuer == Ca::Admins);
+    principals
 }

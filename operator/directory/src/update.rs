@@ -2,9 +2,9 @@
 
 use crate::batch::Batch;
 use crate::certificates::{Issuers, enroll};
-use crate::holder::Holder;
 use crate::pending::{self, Due};
 use crate::plan::{Node, Plan};
+use crate::principal::Principal;
 use crate::protection::{self, ProtectionChoice};
 use crate::read::record_revision;
 use crate::sidecar::{self, Client};
@@ -72,7 +72,7 @@ pub async fn update(dir: &Path, changes: &Changes, warn: Warn<'_>) -> JobResult<
     }
 
     let mut batch = Batch::new(dir);
-    revoke::save_replaced(&Holder::removed(&old_plan, &plan), &mut batch);
+    revoke::save_replaced(&Principal::removed(&old_plan, &plan), &mut batch);
     if !changes.revoke.is_empty() {
         revoke_names(&mut plan, &changes.revoke, dir, &mut batch)?;
     }
@@ -115,12 +115,12 @@ pub async fn update(dir: &Path, changes: &Changes, warn: Warn<'_>) -> JobResult<
 
 fn add_backup_admin(plan: &mut Plan, batch: &mut Batch, warn: Warn<'_>) -> JobResult<()> {
     let name = backups::turn_on(plan, batch)?;
-    let holders = [Holder::admin(plan, &name)];
+    let principals = [Principal::admin(plan, &name)];
     let issuers = plan
         .days
-        .map(|days| Issuers::open(&holders, days, batch, warn))
+        .map(|days| Issuers::open(&principals, days, batch, warn))
         .transpose()?;
-    Ok(enroll(&holders, issuers.as_ref(), batch)?)
+    Ok(enroll(&principals, issuers.as_ref(), batch)?)
 }
 
 /// Whether the settings that `init` itself chooses have changed.

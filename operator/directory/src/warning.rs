@@ -1,6 +1,6 @@
 //! What the operator should know, although the job goes on.
 
-use crate::holder::Ca;
+use crate::principal::Ca;
 use std::net::IpAddr;
 use std::path::PathBuf;
 

@@ -1,7 +1,7 @@
 //! Asks the nodes and the holders what the cluster can do at present.
 
 use consigner_base::error::{Error, Result, one_line};
-use consigner_client::together::View;
+use consigner_client::cross_check::View;
 use consigner_client::{CallError, ClusterClient, admin};
 use consigner_safety::hosts::{Capacity, Split};
 use consigner_safety::threshold::threshold;

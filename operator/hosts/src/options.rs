@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 /// The flags of one run.
 #[derive(Debug, Clone, Default)]
-pub struct Orders {
+pub struct Options {
     pub scope: Scope,
     pub package: Option<Package>,
     /// The nodes to restart even if nothing differs.

@@ -3,7 +3,7 @@
 use crate::act::Actor;
 use crate::facts::Facts;
 use crate::findings::{Refusal, Remark};
-use crate::options::{Orders, Repair, Scope};
+use crate::options::{Options, Repair, Scope};
 use crate::plan::{self, Action, Plan, Step};
 use crate::remote::Lock;
 use crate::survey::{SETTLE_TIME, survey};
@@ -64,14 +64,14 @@ impl From<Refusal> for Stop {
 pub async fn run(
     tools: &Tools,
     goal: Goal,
-    orders: Orders,
+    options: Options,
     is_dry: bool,
     operator: &mut impl Operator,
 ) -> Outcome {
     let mut run = Run {
         tools,
         goal,
-        orders,
+        options,
         failed: BTreeMap::new(),
         locks: None,
         notes: Vec::new(),
@@ -90,7 +90,7 @@ pub async fn run(
 struct Run<'a> {
     tools: &'a Tools,
     goal: Goal,
-    orders: Orders,
+    options: Options,
     /// The services that this run goes on without.
     failed: BTreeMap<Service, Error>,
     locks: Option<BTreeMap<Service, Lock>>,
@@ -136,14 +136,14 @@ impl Run<'_> {
         let facts = survey(
             self.tools,
             goal,
-            self.orders.scope,
+            self.options.scope,
             &self.failed,
             settle_time,
         )
         .await;
         for (service, found) in &facts.services {
             match found {
-                Ok(found) if self.orders.overwrite => {
+                Ok(found) if self.options.overwrite => {
                     if let Some(other) = found
                         .revision(service)
                         .filter(|it| it.cluster == goal.cluster)
@@ -158,7 +158,7 @@ impl Run<'_> {
 
         // A refusal must not be reported with the steps of the plan before it.
         self.outcome.rest = Plan::default();
-        self.outcome.rest = plan::plan(goal, &self.orders, &facts)?;
+        self.outcome.rest = plan::plan(goal, &self.options, &facts)?;
         Ok(facts)
     }
 
@@ -199,7 +199,7 @@ impl Run<'_> {
             let mut actor = Actor {
                 tools: self.tools,
                 goal: &self.goal,
-                orders: &self.orders,
+                options: &self.options,
                 facts,
                 notes: &mut self.notes,
             };
@@ -236,16 +236,16 @@ impl Run<'_> {
         self.failed.len() > known
     }
 
-    /// Withdraws the orders whose effect no survey shows.
+    /// Withdraws the options whose effect no survey shows.
     fn tick_off(&mut self, action: &Action) -> Result<(), Error> {
         if let Action::Restart { id, .. } | Action::Install(id) = action {
-            self.orders.restart.remove(id);
+            self.options.restart.remove(id);
         } else if let Action::Dismiss(id) = action {
             self.goal.stopped.insert(*id);
         } else if let Action::Erase(id) = action {
             self.mark_as_gone(*id)?;
         } else if *action == Action::Repair {
-            self.orders.repair = Repair::IfNeeded;
+            self.options.repair = Repair::IfNeeded;
         } else if *action == Action::Form {
             formation::advance(&self.goal.dir, Formation::Formed)?;
         }
@@ -268,7 +268,7 @@ impl Run<'_> {
     /// The status has the last word, because it knows of more than a plan mends, such as a floor.
     async fn conclude(&mut self, facts: &Facts) -> Result<(), Stop> {
         self.goal.revisions.write(&self.goal.revision_folders)?;
-        if self.orders.scope.has_joins() && facts.cluster.leader.is_some() {
+        if self.options.scope.has_joins() && facts.cluster.leader.is_some() {
             for (id, host) in self.goal.dismissed.clone() {
                 // One that still has a host is yet to be erased.
                 if host.is_none() && !facts.cluster.members.contains_key(&id) {
@@ -278,7 +278,7 @@ impl Run<'_> {
         }
 
         let left = &mut self.outcome.rest.left;
-        if self.orders.scope == Scope::Files || !left.is_empty() {
+        if self.options.scope == Scope::Files || !left.is_empty() {
             return Ok(());
         }
         let complaint = match await_health(&self.goal, SETTLE_TIME).await {

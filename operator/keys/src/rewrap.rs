@@ -7,7 +7,7 @@
 use crate::console::{Console, Event};
 use consigner_base::bail;
 use consigner_base::error::{Result, one_line};
-use consigner_client::together::{View, reported_by_nodes};
+use consigner_client::cross_check::{View, reported_by_nodes};
 use consigner_client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, members, retry};
 use consigner_wire::{DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
 use serde::Serialize;

@@ -9,7 +9,7 @@ use crate::site::{FirstNodeReport, Site};
 use crate::step::{Action, Step};
 use crate::survey::progress;
 use consigner_base::error::{Context as _, Error};
-use consigner_client::together::{View, history};
+use consigner_client::cross_check::{View, history};
 use consigner_client::{ClusterClient, keys, retry};
 use consigner_directory::restore_record::{Record, STARTED, Stage, write_file};
 use consigner_hosts::Tools;
@@ -117,8 +117,8 @@ impl<S: Site> Restorer<'_, S> {
         self.report = Some(self.site.restore(plan, &predecessors).await?);
 
         Record::update(&job.goal.dir, |record| {
-            record.told.clone_from(&job.record.told);
-            record.told.deleted.extend(&plan.deleted);
+            record.flags.clone_from(&job.record.flags);
+            record.flags.deleted.extend(&plan.deleted);
             record.used_disks = facts.hosts_with_sources();
             record.backup = Some(
                 job.backup
@@ -232,13 +232,13 @@ impl<S: Site> Restorer<'_, S> {
         let mut goal = job.goal.clone();
         goal.former_clusters = job.replaced().iter().map(|it| hex::encode(it.0)).collect();
         let facts = survey(tools, &goal, Scope::Files, &BTreeMap::new(), Duration::ZERO).await;
-        let plan = consigner_hosts::plan::for_clients(&goal, &job.orders, &facts);
+        let plan = consigner_hosts::plan::for_clients(&goal, &job.options, &facts);
         self.left.extend(plan.left.into_iter().map(Problem::Client));
 
         let mut actor = Actor {
             tools,
             goal: &goal,
-            orders: &job.orders,
+            options: &job.options,
             facts: &facts,
             notes: &mut Vec::new(),
         };

@@ -111,7 +111,7 @@ impl Site for Folders<'_> {
     }
 
     async fn restore(&self, plan: &Plan<'_>, predecessors: &str) -> Result<FirstNodeReport> {
-        let told = &self.job.record.told;
+        let remembered = &self.job.record.flags;
         let folder = Path::new(self.job.goal.host_of(self.job.first().id));
         let config = folder.join(NODE_SETTINGS);
         write_file(&folder.join(PREDECESSORS_FILE), predecessors)?;
@@ -128,11 +128,11 @@ impl Site for Folders<'_> {
                 .iter()
                 .map(|disk| disk.path.clone().into())
                 .collect(),
-            interchanges: told.interchanges.iter().cloned().collect(),
-            archive: told.archive.then(|| config.clone()),
+            interchanges: remembered.interchanges.iter().cloned().collect(),
+            archive: remembered.archive.then(|| config.clone()),
             allow_future: self.job.allow_future,
             deleted: plan.deleted.iter().copied().collect(),
-            policy: told.policy.clone(),
+            policy: remembered.policy.clone(),
             config,
             ..Request::default()
         };

@@ -42,7 +42,7 @@ pub(crate) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
             });
         }
         let Ok(host) = host else {
-            let is_ignored = is_spared || job.record.told.ignored_disks.contains(name);
+            let is_ignored = is_spared || job.record.flags.ignored_disks.contains(name);
             if facts.on_but_unread.contains(name) && !is_ignored {
                 return Err(Problem::SwitchedOffHostMayHaveNewNode(name.clone()));
             }
@@ -72,7 +72,7 @@ pub(crate) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
         }
     }
     plan.steps.sort_by_key(|it| it.action == Action::PutBack);
-    plan.deleted = &job.record.told.deleted | &facts.deleted;
+    plan.deleted = &job.record.flags.deleted | &facts.deleted;
     if facts
         .reached()
         .any(|(_, host)| marked_folders(job, host).any(|it| is_of_lost_cluster(job, it)))

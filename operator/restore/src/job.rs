@@ -2,8 +2,8 @@
 
 use crate::backup::Backup;
 use consigner_directory::goal::{Goal, Node};
-use consigner_directory::restore_record::{Record, Stage, Told};
-use consigner_hosts::options::Orders;
+use consigner_directory::restore_record::{Record, RememberedFlags, Stage};
+use consigner_hosts::options::Options;
 use consigner_operator_cluster::resume::ResumeRequest;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::ClusterId;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 pub struct Job {
     /// In a trial, the host of a node is its folder.
     pub goal: Goal,
-    pub orders: Orders,
+    pub options: Options,
     pub cluster: ClusterId,
     pub is_trial: bool,
     pub has_shares: bool,
@@ -20,7 +20,7 @@ pub struct Job {
     pub former_hosts: Vec<String>,
     /// It includes what this run is told.
     pub record: Record,
-    pub told_before: Told,
+    pub flags_before: RememberedFlags,
     pub backup: Option<Backup>,
     /// The newest records of each interchange file, for the holders of shares.
     pub histories: Vec<Interchange>,
@@ -57,7 +57,7 @@ impl Job {
     /// The clusters whose nodes no finished restore has stopped.
     pub(crate) fn unstopped(&self) -> BTreeSet<ClusterId> {
         self.former_clusters()
-            .chain(self.record.told.former_clusters.clone())
+            .chain(self.record.flags.former_clusters.clone())
             .collect()
     }
 
@@ -91,7 +91,7 @@ impl Job {
     pub(crate) fn is_current(&self, cluster: ClusterId) -> bool {
         self.lost() == Some(cluster)
             || self.attempts().contains(&cluster)
-            || self.record.told.former_clusters.contains(&cluster)
+            || self.record.flags.former_clusters.contains(&cluster)
     }
 
     fn former_clusters(&self) -> impl Iterator<Item = ClusterId> {
@@ -99,13 +99,13 @@ impl Job {
     }
 
     pub(crate) fn reads_disk_of(&self, host: &str) -> bool {
-        !self.record.told.ignored_disks.contains(host) && !self.switched_off.contains(host)
+        !self.record.flags.ignored_disks.contains(host) && !self.switched_off.contains(host)
     }
 
     /// The ignored disks of which a restored first node has nothing.
     pub(crate) fn unused_ignored_disks(&self) -> BTreeSet<String> {
-        let mut added = &self.record.told.ignored_disks - &self.record.used_disks;
+        let mut added = &self.record.flags.ignored_disks - &self.record.used_disks;
         added.retain(|it| self.node_on(it).is_none());
-        &added | &self.told_before.ignored_disks
+        &added | &self.flags_before.ignored_disks
     }
 }

@@ -84,7 +84,7 @@ impl<'a> Machines<'a> {
         let mut actor = Actor {
             tools: self.tools,
             goal: &self.job.goal,
-            orders: &self.job.orders,
+            options: &self.job.options,
             facts: &Facts::default(),
             notes: &mut Vec::new(),
         };
@@ -251,14 +251,14 @@ impl Site for Machines<'_> {
     }
 
     async fn restore(&self, plan: &Plan<'_>, predecessors: &str) -> Result<FirstNodeReport> {
-        let told = &self.job.record.told;
+        let remembered = &self.job.record.flags;
         let target = &self.job.goal.targets[&Service::Node(self.job.first().id)];
         let host = &target.host;
         let config = format!("node/{NODE_SETTINGS}");
         let mut flags = vec!["--yes".to_owned()];
         flags.extend(self.job.allow_future.then(|| "--allow-future".to_owned()));
         flags.extend(plan.deleted.iter().map(|key| format!("--deleted={key}")));
-        flags.extend(told.archive.then(|| format!("--archive={config}")));
+        flags.extend(remembered.archive.then(|| format!("--archive={config}")));
 
         let mut files = Files::new();
         let mut secrets = Files::new();
@@ -283,8 +283,8 @@ impl Site for Machines<'_> {
             format!("node/{PREDECESSORS_FILE}"),
             Vec::from(predecessors).into(),
         );
-        let named = told.interchanges.iter().map(|it| ("interchange", it));
-        let named = named.chain(told.policy.iter().map(|it| ("policy", it)));
+        let named = remembered.interchanges.iter().map(|it| ("interchange", it));
+        let named = named.chain(remembered.policy.iter().map(|it| ("policy", it)));
         for (number, (flag, path)) in named
             .chain(plan.backup.map(|it| ("backup", &it.file)))
             .enumerate()

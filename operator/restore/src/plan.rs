@@ -8,7 +8,7 @@ use crate::step::{Action, Step};
 use consigner_base::error::Error;
 use consigner_base::host;
 use consigner_directory::goal::Protection;
-use consigner_directory::restore_record::{Stage, Told};
+use consigner_directory::restore_record::{RememberedFlags, Stage};
 use consigner_raft::restore::{Combined, Source, combine, delete_keys, deleted_since};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, State};
@@ -67,7 +67,7 @@ pub(crate) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
     if planner.check_for_rivals().is_ok() {
         planner.learn_deletions();
     }
-    for key in &planner.plan.deleted - &job.record.told.deleted {
+    for key in &planner.plan.deleted - &job.record.flags.deleted {
         planner.plan.left.push(Problem::DeletionLearnt(key));
     }
     planner.compare_with_late_sources();
@@ -95,7 +95,7 @@ struct Planner<'a> {
 impl<'a> Planner<'a> {
     fn new(job: &'a Job, facts: &'a Facts) -> Self {
         let plan = Plan {
-            deleted: &job.record.told.deleted | &facts.deleted,
+            deleted: &job.record.flags.deleted | &facts.deleted,
             ..Plan::default()
         };
         Self { job, facts, plan }
@@ -127,7 +127,7 @@ impl<'a> Planner<'a> {
                 .installed
                 .disk
                 .as_ref()
-                .filter(|_| !job.record.told.ignored_disks.contains(name))
+                .filter(|_| !job.record.flags.ignored_disks.contains(name))
             {
                 traces.push((disk.owner.cluster, Trace::Disk(name.clone())));
             }
@@ -171,7 +171,7 @@ impl<'a> Planner<'a> {
         let mut trusted = facts.reached().filter(|(name, _)| job.reads_disk_of(name));
         if let Some((name, file)) =
             trusted.find_map(|(name, it)| Some((name, it.newer_file.as_ref()?)))
-            && !job.orders.overwrite
+            && !job.options.overwrite
         {
             problems.push(Problem::OutdatedDirectory {
                 host: name.clone(),
@@ -211,7 +211,7 @@ impl<'a> Planner<'a> {
             });
         }
         if !host.has_program {
-            if self.job.orders.package.is_none() {
+            if self.job.options.package.is_none() {
                 return Err(Problem::NeedsPackage(name.to_owned()));
             }
             self.plan.steps.push(Step::on(name, Action::Package(id)));
@@ -271,7 +271,7 @@ impl<'a> Planner<'a> {
             Err(_) if self.facts.on_but_unread.contains(name) => Sight::Unreadable,
             Err(_) => Sight::Silent,
         };
-        sight.skips_disk(job.record.told.ignored_disks.contains(name))
+        sight.skips_disk(job.record.flags.ignored_disks.contains(name))
     }
 
     fn restore_first_node(&mut self) -> Result<()> {
@@ -294,7 +294,7 @@ impl<'a> Planner<'a> {
         self.plan.deleted.extend(job.record.deleted_since(cluster));
         content.check_nothing_is_lost(
             &self.plan.deleted,
-            job.record.told.policy.is_some(),
+            job.record.flags.policy.is_some(),
             "add --ignore-disk HOST for each",
         )?;
         delete_keys(
@@ -388,7 +388,7 @@ impl<'a> Planner<'a> {
                 .deleted
                 .extend(deleted_since(&source.state, &content.state));
         }
-        for key in &absent - &job.record.told.deleted {
+        for key in &absent - &job.record.flags.deleted {
             self.plan.warnings.push(Warning::ChosenClusterLacks(key));
         }
         self.plan.disks = disks;
@@ -479,9 +479,10 @@ impl<'a> Planner<'a> {
             return Err(Problem::FirstNodeLostData);
         }
 
-        let sources = |it: &Told| (it.policy.clone(), it.interchanges.clone(), it.archive);
-        if sources(&job.record.told) != sources(&job.told_before)
-            || job.record.told.ignored_disks != job.unused_ignored_disks()
+        let sources =
+            |it: &RememberedFlags| (it.policy.clone(), it.interchanges.clone(), it.archive);
+        if sources(&job.record.flags) != sources(&job.flags_before)
+            || job.record.flags.ignored_disks != job.unused_ignored_disks()
             || job.unused_backup().is_some()
         {
             return Err(Problem::SourcesAreFixed);
@@ -575,7 +576,7 @@ impl<'a> Planner<'a> {
 
         let skipped = former_disks(job, facts).map(|(name, ..)| name);
         let skipped = skipped.filter(|it| {
-            job.switched_off.contains(*it) && !job.record.told.ignored_disks.contains(*it)
+            job.switched_off.contains(*it) && !job.record.flags.ignored_disks.contains(*it)
         });
         for name in BTreeSet::from_iter(skipped) {
             self.plan

@@ -13,7 +13,9 @@ use crate::step::{Action, Step};
 use crate::survey::survey;
 use consigner_base::bail;
 use consigner_base::error::Error;
-use consigner_directory::restore_record::{FINISHED, Record, STARTED, Stage, Told, write_file};
+use consigner_directory::restore_record::{
+    FINISHED, Record, RememberedFlags, STARTED, Stage, write_file,
+};
 use consigner_hosts::{StepResult, Tools, await_health};
 use consigner_operator_cluster::health::is_healthy;
 use std::collections::BTreeSet;
@@ -114,7 +116,7 @@ impl<'a, S: Site> Run<'a, S> {
         if !job.goal.is_restore_unfinished && !job.goes_back {
             let absence = self
                 .restorer
-                .check_are_absent(&job.record.told.deleted)
+                .check_are_absent(&job.record.flags.deleted)
                 .await;
             let facts = survey(&mut self.restorer.site, tools, job)
                 .await
@@ -125,7 +127,7 @@ impl<'a, S: Site> Run<'a, S> {
                 return Err(Stop::Refused([vec![problem], left].concat()));
             }
             if !self.restorer.is_dry {
-                Record::update(dir, |it| it.told.clone_from(&job.record.told))?;
+                Record::update(dir, |it| it.flags.clone_from(&job.record.flags))?;
             }
             if !left.is_empty() {
                 return Ok(End::Reopened(left, warnings));
@@ -274,19 +276,19 @@ impl<'a, S: Site> Run<'a, S> {
             return Ok(());
         }
 
-        let mut told = job.record.told.clone();
+        let mut remembered = job.record.flags.clone();
         if facts.has_started {
             // The record must go on showing which sources the first node has got.
-            told = Told {
-                deleted: told.deleted,
-                former_clusters: told.former_clusters,
+            remembered = RememberedFlags {
+                deleted: remembered.deleted,
+                former_clusters: remembered.former_clusters,
                 ignored_disks: job.unused_ignored_disks(),
-                ..job.told_before.clone()
+                ..job.flags_before.clone()
             };
-            told.deleted.extend(&plan.deleted);
+            remembered.deleted.extend(&plan.deleted);
         }
         Record::update(&job.goal.dir, |record| {
-            record.told = told;
+            record.flags = remembered;
             record.members = facts.members(job);
             if facts.progress.as_ref().is_some_and(|it| it.is_resumed) {
                 record.stage = record.stage.max(Stage::Resumed);
@@ -327,9 +329,9 @@ fn check_named_hosts(job: &Job, facts: &Facts) -> Result<(), Stop> {
     let hosts = Vec::from_iter(facts.hosts.keys().map(String::as_str));
     let mut ignored = job
         .record
-        .told
+        .flags
         .ignored_disks
-        .difference(&job.told_before.ignored_disks);
+        .difference(&job.flags_before.ignored_disks);
     if ignored.any(|it| !hosts.contains(&it.as_str())) {
         return Err(Stop::Usage(Problem::UnknownIgnoredHost {
             hosts: facts.hosts.keys().cloned().collect(),

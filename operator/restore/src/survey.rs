@@ -5,7 +5,7 @@ use crate::job::Job;
 use crate::site::Site;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::host;
-use consigner_client::together::View;
+use consigner_client::cross_check::View;
 use consigner_client::{ClusterClient, admin};
 use consigner_directory::restore_record::STARTED;
 use consigner_hosts::Tools;

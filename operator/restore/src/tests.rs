@@ -7,8 +7,8 @@ use crate::{Job, Origin, Problem, Warning, go_back, plan};
 use consigner_base::error::Error;
 use consigner_directory::formation::Formation;
 use consigner_directory::goal::{Goal, Node, Protection, Service, Target};
-use consigner_directory::restore_record::{Record, Stage, Told};
-use consigner_hosts::options::Orders;
+use consigner_directory::restore_record::{Record, RememberedFlags, Stage};
+use consigner_hosts::options::Options;
 use consigner_raft::restore::{Source, SourceKind, delete_keys};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
@@ -52,13 +52,13 @@ fn job() -> Job {
             master_keys: Vec::new(),
             targets: [(Service::Node(1), target)].into(),
         },
-        orders: Orders::default(),
+        options: Options::default(),
         cluster: NEW,
         is_trial: false,
         has_shares: false,
         former_hosts: Vec::new(),
         record: Record::default(),
-        told_before: Told::default(),
+        flags_before: RememberedFlags::default(),
         backup: None,
         histories: Vec::new(),
         switched_off: [].into(),
@@ -231,7 +231,7 @@ fn every_trace_of_another_restore_refuses_even_on_a_host_that_is_said_to_be_off(
         );
 
         job.switched_off.clear();
-        job.record.told.former_clusters.insert(RIVAL);
+        job.record.flags.former_clusters.insert(RIVAL);
         assert_eq!(plan::plan(&job, &facts).err(), None);
     }
 }
@@ -303,7 +303,7 @@ fn a_revocation_is_undone_only_by_order() {
         Some(host(OLD, 2)),
     );
     assert_has!(refusal(&job, &facts), Problem::OutdatedDirectory { .. });
-    job.orders.overwrite = true;
+    job.options.overwrite = true;
     assert_eq!(plan::plan(&job, &facts).err(), None);
 }
 
@@ -321,7 +321,7 @@ fn a_host_that_returns_before_the_floor_adds_its_deletions() {
 fn a_deletion_counts_although_another_cluster_has_run_later() {
     let key = PublicKey([9; 48]);
     let mut job = job();
-    job.record.told.former_clusters.insert(RIVAL);
+    job.record.flags.former_clusters.insert(RIVAL);
     let facts = facts(
         host_with(OLD, 1, |it| it.restored.newest_ms = 1),
         Some(host_with(RIVAL, 2, |it| delete_keys(&mut it.state, &[key]))),
@@ -560,7 +560,7 @@ fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
     job.record.stage = Stage::Complete;
     let actions = vec![Action::Clients, Action::Repair];
     assert_eq!(outcome(&job), (actions.clone(), [].into(), 1));
-    job.record.told.deleted.insert(key);
+    job.record.flags.deleted.insert(key);
     assert_eq!(outcome(&job).0, actions);
 }
 
@@ -600,7 +600,7 @@ fn a_finished_restore_says_which_disks_it_has_not_compared() {
         Problem::SwitchedOffHostAnswers("b".to_owned())
     );
 
-    job.record.told.ignored_disks.insert("b".to_owned());
+    job.record.flags.ignored_disks.insert("b".to_owned());
     assert_eq!(plan::review(&job, &returned).left.len(), 0);
 }
 
@@ -684,7 +684,7 @@ fn the_disk_of_a_host_that_answers_is_left_unread_only_by_order() {
         let facts = facts(first, Some(host(OLD, 2)));
         assert_has!(refusal(&job, &facts), Problem::SwitchedOffHostAnswers(host) if host == "b");
 
-        job.record.told.ignored_disks.insert("b".to_owned());
+        job.record.flags.ignored_disks.insert("b".to_owned());
         let steps = plan::plan(&job, &facts).unwrap().steps;
         assert!(steps.contains(&Step::on("b", Action::SetAside)));
     }
@@ -696,7 +696,7 @@ fn it_is_too_late_to_ignore_a_disk_that_the_first_node_was_restored_from() {
     for name in ["a", "b"] {
         let mut job = job();
         job.record.used_disks.insert("b".to_owned());
-        job.record.told.ignored_disks.insert(name.to_owned());
+        job.record.flags.ignored_disks.insert(name.to_owned());
         assert_has!(refusal(&job, &facts), Problem::SourcesAreFixed);
     }
 }
@@ -726,7 +726,7 @@ fn a_host_whose_sudo_wants_a_password_is_not_switched_off() {
     let left = plan::review(&job, &facts).left;
     assert_eq!(left, [Problem::SwitchedOffHostAnswers("b".to_owned())]);
 
-    job.record.told.ignored_disks.insert("b".to_owned());
+    job.record.flags.ignored_disks.insert("b".to_owned());
     assert_eq!(plan::plan(&job, &facts).err(), None);
 }
 

@@ -208,10 +208,10 @@ pub fn check_key_sources(keys: &[KeyEntry]) -> CheckResult {
         return CheckResult::skip("no key of the cluster is compared with a key source");
     }
 
-    let warn = |standing, problem: &str, fix: &str| {
+    let warn = |presence, problem: &str, fix: &str| {
         let found: Vec<_> = keys
             .iter()
-            .filter(|key| key.sources == Some(standing))
+            .filter(|key| key.sources == Some(presence))
             .collect();
         let named = found.iter().take(NAMED_KEYS_MAX);
         let mut names = named

@@ -8,7 +8,7 @@ mod report;
 use super::named::NamedKeys;
 use crate::access::AccessArgs;
 use crate::beacon::HOW_TO_NAME;
-use crate::beacon::exits::{Head, SignedExit, Standing, Validator};
+use crate::beacon::exits::{Exitability, Head, SignedExit, Validator};
 use crate::confirm::require_confirmation;
 use crate::exit::CommandResult;
 use crate::output;
@@ -98,13 +98,13 @@ fn beacon_urls(args: &ExitArgs) -> CommandResult<Vec<String>> {
         return Ok(args.beacon_url.clone());
     }
 
-    let standing = args.access.beacon_urls()?;
-    if standing.is_empty() {
+    let configured = args.access.beacon_urls()?;
+    if configured.is_empty() {
         return Err(usage(format!(
             "an exit needs a beacon node: give --beacon-url, or {HOW_TO_NAME}"
         )));
     }
-    Ok(standing)
+    Ok(configured)
 }
 
 /// Decides whether a validator's exit is to be signed.
@@ -116,7 +116,7 @@ fn plan(
     out: Option<&Path>,
 ) -> Outcome {
     let Some(Validator {
-        index, standing, ..
+        index, exitability, ..
     }) = validator
     else {
         let reason = "the chain has no such validator: check the key, or wait for its deposit";
@@ -131,20 +131,22 @@ fn plan(
         }
     }
 
-    match (standing, out) {
-        (Standing::CannotExit(reason), _) => Outcome::Refused(reason.clone()),
-        (Standing::Exiting(epoch), Some(_)) => {
+    match (exitability, out) {
+        (Exitability::CannotExit(reason), _) => Outcome::Refused(reason.clone()),
+        (Exitability::Exiting(epoch), Some(_)) => {
             Outcome::Refused(format!("it needs no exit: its exit epoch is {epoch}"))
         }
-        (Standing::Exiting(epoch), None) => {
+        (Exitability::Exiting(epoch), None) => {
             Outcome::AlreadyExiting(format!("its exit epoch is {epoch}"))
         }
-        (Standing::NotYet(reason), None) => {
+        (Exitability::NotYet(reason), None) => {
             Outcome::Refused(format!("{reason}. To sign ahead, use --out"))
         }
-        (Standing::CanExit, None) if heads.is_in_every_pool(*index) => Outcome::InPool,
-        (Standing::CanExit | Standing::NotYet(_), _) if cluster.keys.contains(key) => Outcome::Due,
-        (Standing::CanExit | Standing::NotYet(_), _) => {
+        (Exitability::CanExit, None) if heads.is_in_every_pool(*index) => Outcome::InPool,
+        (Exitability::CanExit | Exitability::NotYet(_), _) if cluster.keys.contains(key) => {
+            Outcome::Due
+        }
+        (Exitability::CanExit | Exitability::NotYet(_), _) => {
             let reason = "the cluster lacks this key, or your role does: see `consigner keys list`";
             Outcome::Refused(reason.to_owned())
         }

@@ -1,7 +1,7 @@
 //! What `consigner keys exit` prints, and its exit code.
 
 use crate::access::AccessArgs;
-use crate::beacon::exits::{Standing, Validator};
+use crate::beacon::exits::{Exitability, Validator};
 use crate::exit::Exit;
 use crate::output::{self, cell};
 use consigner_node::serve::logging;
@@ -135,7 +135,7 @@ fn warnings(validator: &Validator) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if let Standing::NotYet(reason) = &validator.standing {
+    if let Exitability::NotYet(reason) = &validator.exitability {
         warnings.push(format!(
             "its file becomes valid only later, because {reason}"
         ));

@@ -8,7 +8,7 @@ use crate::output;
 use clap::ValueEnum;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
-use consigner_client::together::View;
+use consigner_client::cross_check::View;
 use consigner_keys::generate::{Mnemonic, Seed};
 use consigner_keys::keystore::{KEYSTORE_BYTES_MAX, Keystore};
 use consigner_keys::secret_file::SecretFile;

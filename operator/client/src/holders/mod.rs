@@ -1,5 +1,5 @@
 //! Orders to the holders of threshold keys. Each holder is called at its own address and must show
-//! its own name, and any one of them may lie. Commands get only [what they say together](crate::together).
+//! its own name, and any one of them may lie. Commands get only [what they say together](crate::cross_check).
 
 mod census;
 mod delete;

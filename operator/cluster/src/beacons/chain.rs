@@ -3,7 +3,7 @@
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::{now_ms, unix_ms};
 use consigner_beacon::BeaconNode;
-use consigner_client::{ClusterClient, QUICK_TIMEOUT, together};
+use consigner_client::{ClusterClient, QUICK_TIMEOUT, cross_check};
 use consigner_rules::clock::SlotClock;
 use consigner_rules::command::Floor;
 use consigner_rules::timeline::stalled_at;
@@ -27,7 +27,7 @@ impl Chain {
         };
         let (known, cluster_ahead_ms) = if client.has_threshold_keys() {
             // The holders check this machine's clock.
-            let known = together::fact(client, read).await?;
+            let known = cross_check::fact(client, read).await?;
             (
                 known.despite_doubts("if only one node answers, no holder gets an order"),
                 0,

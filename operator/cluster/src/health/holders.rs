@@ -1,7 +1,7 @@
 //! Checks one node's report against the other nodes, and against the holders key by key.
 
 use consigner_base::error::one_line;
-use consigner_client::together::{self, ListedHost, View};
+use consigner_client::cross_check::{self, ListedHost, View};
 use consigner_client::{CallError, ClusterClient};
 use consigner_rules::threshold::census::Custody;
 use consigner_status::{HoldsStatus, NodeStatus};
@@ -29,7 +29,7 @@ pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec
 
     let agrees =
         |other: &ClusterStatus| are_nodes_healthy(other) && key_counts(other) == key_counts(status);
-    match together::confirm_status(client, agrees).await {
+    match cross_check::confirm_status(client, agrees).await {
         Ok(()) => {}
         Err(CallError::NoHolderList(reason)) => return vec![unchecked(Level::Notice, reason)],
         Err(error) => {
@@ -115,7 +115,7 @@ async fn find_longer_wait(client: &ClusterClient, status: &ClusterStatus) -> Opt
         what: "the holders sign no votes or blocks yet".to_owned(),
         why: format!(
             "Whatever the log's floor says, {}",
-            together::resume::longer_wait(client, logged).await?
+            cross_check::resume::longer_wait(client, logged).await?
         ),
         cure: "Wait, or run `consigner cluster resume --at-epoch now --beacon-url URL`.".to_owned(),
     })

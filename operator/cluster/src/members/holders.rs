@@ -3,8 +3,8 @@
 
 use crate::{Notice, Notify};
 use consigner_base::error::{Context as _, Result};
+use consigner_client::cross_check::{self, UNMARKED, View, reported_by_nodes};
 use consigner_client::job::JobResult;
-use consigner_client::together::{self, UNMARKED, View, reported_by_nodes};
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_rules::PublicKey;
 use consigner_wire::ClusterStatus;
@@ -77,7 +77,7 @@ pub(super) async fn check_enough_remain(
             .flat_map(|it| it.voters.iter().chain(&it.learners));
         BTreeSet::from_iter(ids.copied())
     };
-    let mut staying = together::fact(client, members)
+    let mut staying = cross_check::fact(client, members)
         .await?
         .despite_doubts("a silent holder counts as one without shares");
     staying.remove(&leaving);

@@ -9,7 +9,7 @@ pub use secrets::seal_spare_copies;
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
 use crate::findings::Remark;
-use crate::options::Orders;
+use crate::options::Options;
 use crate::plan::sealing::{Keeping, key_files, why_stuck};
 use crate::plan::{Action, Delivery, Step};
 use crate::remote::{LONG_TASK_TIMEOUT, TASK_TIMEOUT};
@@ -33,7 +33,7 @@ const NOT_SPARE: &str = "the cluster cannot spare it now";
 pub struct Actor<'a> {
     pub tools: &'a Tools,
     pub goal: &'a Goal,
-    pub orders: &'a Orders,
+    pub options: &'a Options,
     pub facts: &'a Facts,
     /// What the steps have left for the operator.
     pub notes: &'a mut Vec<Remark>,
@@ -73,7 +73,7 @@ impl Actor<'_> {
             Action::Promote(ids) => self.tools.promote(self.goal, ids).await,
             Action::Replace { old, new } => {
                 self.tools
-                    .replace(self.goal, *old, *new, self.orders.allow_too_few_holders)
+                    .replace(self.goal, *old, *new, self.options.allow_too_few_holders)
                     .await
             }
             Action::Remove(id) => {
@@ -85,7 +85,7 @@ impl Actor<'_> {
                 })
                 .await?;
                 self.tools
-                    .remove(self.goal, *id, self.orders.allow_too_few_holders)
+                    .remove(self.goal, *id, self.options.allow_too_few_holders)
                     .await
             }
             Action::Dismiss(id) => {
@@ -102,7 +102,11 @@ impl Actor<'_> {
     }
 
     async fn install_package(&self, host: &str, service: &Service) -> Result<()> {
-        let package = self.orders.package.as_ref().context("add --package FILE")?;
+        let package = self
+            .options
+            .package
+            .as_ref()
+            .context("add --package FILE")?;
         let content = file::read(&package.file, PACKAGE_BYTES_MAX)?;
         let checksum = checksum(&content);
         let mut task = vec!["package", &checksum];
@@ -273,7 +277,7 @@ impl Actor<'_> {
     /// What a change of members must preserve.
     fn relevant(&self, cluster: &Cluster) -> Capacity {
         let mut capacity = cluster.capacity.clone();
-        if self.orders.allow_too_few_holders {
+        if self.options.allow_too_few_holders {
             capacity.splits.clear();
         }
         capacity

@@ -39,7 +39,7 @@ impl Actor<'_> {
         let mut files = self.contents(node, &delivery.files);
 
         // Only the program tells which settings it takes, and a package may have come since the plan.
-        let cannot_hold_keys = if self.orders.package.is_some() {
+        let cannot_hold_keys = if self.options.package.is_some() {
             let host = self.goal.host_of(id);
             let now = look_at(&self.tools.login, self.goal, host, node).await?;
             now.cannot_hold_keys

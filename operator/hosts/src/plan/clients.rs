@@ -35,7 +35,7 @@ impl Planner<'_> {
 
     /// They come last, and keep their program while a node has not got the new one.
     pub(super) fn upgrade_sidecars(&mut self) {
-        if self.orders.scope != Scope::All || self.plan.misses_settings {
+        if self.options.scope != Scope::All || self.plan.misses_settings {
             return;
         }
         for (service, target, found) in self.reached() {
@@ -72,7 +72,7 @@ impl Planner<'_> {
 
     fn update_sidecar(&mut self, service: &Service, target: &Target, found: &Found) {
         let host = &target.host;
-        if found.program.is_none() && self.orders.package.is_none() {
+        if found.program.is_none() && self.options.package.is_none() {
             self.plan.misses_files = true;
             let remark = Remark::SidecarNeedsPackage(service.clone());
             return self.plan.left.push(remark);
@@ -115,7 +115,7 @@ impl Planner<'_> {
         let settings = target.files.get(BALANCER_SETTINGS);
         let is_current =
             settings.is_none_or(|it| found.has_content(BALANCER_SETTINGS, &it.content));
-        if self.orders.scope.has_joins() && (!is_current || found.is_unconfirmed) {
+        if self.options.scope.has_joins() && (!is_current || found.is_unconfirmed) {
             let is_new = !found.has(&Service::Balancer.own_file("cert.pem"));
             self.on(host, Action::ConfigureBalancer { is_new });
         } else if found.state != State::Running {

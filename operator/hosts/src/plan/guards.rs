@@ -49,7 +49,7 @@ impl Planner<'_> {
             .nodes
             .iter()
             .filter_map(|node| self.found(node.id));
-        let upgrades = self.orders.scope.has_restarts()
+        let upgrades = self.options.scope.has_restarts()
             && nodes.any(|found| found.program.is_some() && self.is_upgraded(found));
         if !upgrades || self.goal.protection != Protection::Unchosen {
             return Ok(());
@@ -109,7 +109,7 @@ impl Planner<'_> {
         };
 
         match evidence {
-            Some(evidence) if !self.orders.overwrite => Err(Refusal::OutdatedDirectory {
+            Some(evidence) if !self.options.overwrite => Err(Refusal::OutdatedDirectory {
                 service: service.clone(),
                 evidence,
             }),

@@ -15,7 +15,7 @@ impl Planner<'_> {
     pub(super) fn form_cluster(&mut self) -> Result<bool, Refusal> {
         let goal = self.goal;
         let cluster = &self.facts.cluster;
-        if self.orders.scope != Scope::All {
+        if self.options.scope != Scope::All {
             return Ok(false);
         }
         if !cluster.members.is_empty() {
@@ -29,7 +29,7 @@ impl Planner<'_> {
         let founders = Vec::from_iter(goal.nodes.iter().map(|Node { id, .. }| {
             Founder::of(*id, self.occupant(*id), cluster.waiting.contains(id))
         }));
-        if !hosts::may_form(goal.formation, self.orders.form, &founders) {
+        if !hosts::may_form(goal.formation, self.options.form, &founders) {
             // Nodes whose certificates have expired say nothing until they have their new files.
             if founders.contains(&Founder::Silent) {
                 return Ok(false);
@@ -84,7 +84,7 @@ impl Planner<'_> {
 
     pub(super) fn admit_nodes(&mut self) -> Result<(), Refusal> {
         let cluster = &self.facts.cluster;
-        if cluster.leader.is_none() && self.orders.scope == Scope::Joins {
+        if cluster.leader.is_none() && self.options.scope == Scope::Joins {
             return Err(Refusal::NoLeader(cluster.error.clone()));
         }
         if !self.changes_members() {
@@ -186,12 +186,12 @@ impl Planner<'_> {
         let has_new_holders =
             !cluster.capacity.splits.is_empty() && self.capacity.voters != cluster.capacity.voters;
         let is_due =
-            has_new_holders || cluster.needs_repair || self.orders.repair == Repair::Always;
+            has_new_holders || cluster.needs_repair || self.options.repair == Repair::Always;
         if !self.changes_members() || !is_due {
             return Ok(());
         }
 
-        if self.orders.repair == Repair::NoKeystores {
+        if self.options.repair == Repair::NoKeystores {
             if has_new_holders {
                 return Err(Refusal::NoKeystores);
             }
@@ -214,7 +214,7 @@ impl Planner<'_> {
     }
 
     fn changes_members(&self) -> bool {
-        self.orders.scope.has_joins() && self.facts.cluster.leader.is_some()
+        self.options.scope.has_joins() && self.facts.cluster.leader.is_some()
     }
 
     /// A member that the directory merely lacks is never removed.
@@ -223,7 +223,7 @@ impl Planner<'_> {
         let members = &self.facts.cluster.members;
         let is_unknown = |id: &&u64| goal.node(**id).is_none() && !goal.dismissed.contains_key(id);
         if let Some(id) = members.keys().find(is_unknown)
-            && self.orders.scope == Scope::All
+            && self.options.scope == Scope::All
         {
             return Err(Refusal::UnknownMember(*id));
         }
@@ -239,7 +239,7 @@ impl Planner<'_> {
             return Err(Refusal::TooManyNodes);
         }
         // Only the restore gives a holder the watermarks of its old disk.
-        if has_joins && goal.is_restore_unfinished && self.orders.scope == Scope::All {
+        if has_joins && goal.is_restore_unfinished && self.options.scope == Scope::All {
             return Err(Refusal::RestoreUnfinished);
         }
         if (has_joins || !self.leaving_members().is_empty()) && !self.do_most_hosts_answer() {
@@ -262,7 +262,7 @@ impl Planner<'_> {
             let is_replaced = self.goal.nodes.iter().any(|it| it.replaces.contains(id));
             cluster.members.contains_key(id)
                 && !self.takes_out(*id)
-                && (is_replaced || self.orders.scope == Scope::All)
+                && (is_replaced || self.options.scope == Scope::All)
         });
         leaving.sort_by_key(|id| cluster.is_ready(*id));
         leaving
@@ -299,7 +299,7 @@ impl Planner<'_> {
     }
 
     fn let_go(&mut self, id: u64) -> Result<(), Shortfall> {
-        if self.orders.allow_too_few_holders {
+        if self.options.allow_too_few_holders {
             self.capacity.splits.clear();
         }
         self.capacity = self.capacity.without(id)?;
@@ -340,7 +340,7 @@ impl Planner<'_> {
                 node: id,
                 error: error.clone(),
             }),
-            Ok(found) if found.program.is_none() && self.orders.package.is_none() => {
+            Ok(found) if found.program.is_none() && self.options.package.is_none() => {
                 Err(Refusal::NeedsPackage(id))
             }
             Ok(found) => {
@@ -377,7 +377,7 @@ impl Planner<'_> {
     fn set_aside(&mut self, id: u64, occupant: Occupant) -> Result<(), Refusal> {
         let mut former = None;
         if let Occupant::Node(old) = occupant {
-            if self.orders.allow_too_few_holders {
+            if self.options.allow_too_few_holders {
                 self.capacity.splits.clear();
             }
             if let Err(shortfall) = self.capacity.may_stop(&[old]) {

@@ -17,7 +17,7 @@ pub use step::{Action, Delivery, Waiver};
 
 use crate::facts::{Facts, Found};
 use crate::findings::{Refusal, Remark};
-use crate::options::{Orders, Scope};
+use crate::options::{Options, Scope};
 use consigner_directory::goal::{Goal, Service, Target};
 use consigner_safety::hosts::{Capacity, Occupant};
 use std::collections::BTreeSet;
@@ -44,8 +44,8 @@ fn offer_files(refusal: Refusal) -> Refusal {
     Refusal::ChangeMustWait(Box::new(refusal))
 }
 
-pub fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, Refusal> {
-    let mut planner = Planner::new(goal, orders, facts);
+pub fn plan(goal: &Goal, options: &Options, facts: &Facts) -> Result<Plan, Refusal> {
+    let mut planner = Planner::new(goal, options, facts);
     planner.check_machines()?;
     // First, so that an outdated copy is refused even if this run is killed.
     planner.record_revisions();
@@ -64,15 +64,15 @@ pub fn plan(goal: &Goal, orders: &Orders, facts: &Facts) -> Result<Plan, Refusal
     planner.upgrade_sidecars();
     planner.start_backups();
     planner.report_unreached();
-    if orders.scope != Scope::Files {
+    if options.scope != Scope::Files {
         planner.report_health();
     }
     Ok(planner.plan)
 }
 
 /// Only the steps for the sidecars, HAProxy and the backup timer.
-pub fn for_clients(goal: &Goal, orders: &Orders, facts: &Facts) -> Plan {
-    let mut planner = Planner::new(goal, orders, facts);
+pub fn for_clients(goal: &Goal, options: &Options, facts: &Facts) -> Plan {
+    let mut planner = Planner::new(goal, options, facts);
     planner.update_clients();
     planner.report_unreached();
     planner.plan
@@ -80,7 +80,7 @@ pub fn for_clients(goal: &Goal, orders: &Orders, facts: &Facts) -> Plan {
 
 struct Planner<'a> {
     goal: &'a Goal,
-    orders: &'a Orders,
+    options: &'a Options,
     facts: &'a Facts,
     /// What the cluster can do after the steps so far.
     capacity: Capacity,
@@ -90,10 +90,10 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    fn new(goal: &'a Goal, orders: &'a Orders, facts: &'a Facts) -> Self {
+    fn new(goal: &'a Goal, options: &'a Options, facts: &'a Facts) -> Self {
         Self {
             goal,
-            orders,
+            options,
             facts,
             capacity: facts.cluster.capacity.clone(),
             settled: BTreeSet::new(),
@@ -149,7 +149,7 @@ impl<'a> Planner<'a> {
     }
 
     fn needs_package(&self, found: &Found) -> bool {
-        self.orders.package.as_ref().is_some_and(|package| {
+        self.options.package.as_ref().is_some_and(|package| {
             found.program.is_none() || (package.build.is_some() && package.build != found.build)
         })
     }
@@ -182,7 +182,7 @@ impl<'a> Planner<'a> {
                 error: error.clone(),
             };
             // Somebody who only hands out files to the nodes need not have `sudo` on this machine.
-            if is_timer && self.orders.scope != Scope::All {
+            if is_timer && self.options.scope != Scope::All {
                 self.plan.notes.push(remark);
                 continue;
             }

@@ -21,7 +21,7 @@ impl<'a> Planner<'a> {
     /// A node that cannot start comes first, because the other steps may need it.
     pub(super) fn mend_failing_nodes(&mut self) {
         for (id, found) in self.unsettled_nodes() {
-            if self.orders.scope != Scope::Files
+            if self.options.scope != Scope::Files
                 && self.is_down(id, found)
                 && self.has_news(id, found)
                 && self.keeping(found) != Keeping::Stuck
@@ -46,7 +46,7 @@ impl<'a> Planner<'a> {
             self.plan.misses_files = true;
             self.plan.left.push(Remark::NodeMissing {
                 node: id,
-                may_be_new: !self.orders.scope.has_joins(),
+                may_be_new: !self.options.scope.has_joins(),
             });
         }
     }
@@ -65,7 +65,7 @@ impl<'a> Planner<'a> {
         });
 
         for (id, found) in due {
-            if self.orders.scope.has_restarts() {
+            if self.options.scope.has_restarts() {
                 let Err(obstacle) = self.restart(id, found) else {
                     continue;
                 };
@@ -102,8 +102,8 @@ impl<'a> Planner<'a> {
             return Err(RestartObstacle::TooFewHostsAnswer);
         }
 
-        let accepts_pause = self.orders.allow_pause
-            || (self.orders.restart.contains(&id) && self.capacity.is_too_small());
+        let accepts_pause = self.options.allow_pause
+            || (self.options.restart.contains(&id) && self.capacity.is_too_small());
         let waiver = match self.capacity.may_stop(&[id]) {
             Ok(()) => None,
             Err(_) if accepts_pause => Some(Waiver::PauseAccepted),
@@ -177,7 +177,7 @@ impl<'a> Planner<'a> {
 
     /// Whether the node gets a program that may be newer than the one that it runs.
     pub(super) fn is_upgraded(&self, found: &Found) -> bool {
-        let package = self.orders.package.as_ref();
+        let package = self.options.package.as_ref();
         let may_downgrade = package.is_some_and(|package| package.may_downgrade);
         (self.needs_package(found) && !may_downgrade)
             || (found.runs_old_program && !found.cannot_hold_keys)
@@ -192,7 +192,7 @@ impl<'a> Planner<'a> {
             || found.is_unconfirmed
             || found.runs_old_program
             || self.needs_package(found)
-            || self.orders.restart.contains(&id)
+            || self.options.restart.contains(&id)
     }
 
     fn is_down(&self, id: u64, found: &Found) -> bool {

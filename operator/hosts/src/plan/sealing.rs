@@ -121,7 +121,7 @@ fn path_of(name: &str) -> String {
 
 impl Planner<'_> {
     pub(super) fn keeping(&self, found: &Found) -> Keeping {
-        let package = self.orders.package.as_ref();
+        let package = self.options.package.as_ref();
         // An older program may not open a sealed key. If it does, the next plan seals again.
         if self.needs_package(found) && package.is_some_and(|package| package.may_downgrade) {
             return Keeping::Plain;

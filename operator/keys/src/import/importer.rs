@@ -8,9 +8,9 @@ use crate::console::{Console, Event};
 use crate::trust::{Accepted, Encryption, Trust, TrustError};
 use consigner_base::bail;
 use consigner_base::error::{Error, one_line};
+use consigner_client::cross_check::{self, reach_holders};
 use consigner_client::keyholder::{self, BALANCER_TRIES, KeyholderEvidence};
 use consigner_client::keys::{self, ImportTerms};
-use consigner_client::together::{self, reach_holders};
 use consigner_client::{CallError, ClusterClient, RETRY_TIMEOUT, retry};
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Recipient;
@@ -286,7 +286,7 @@ impl Importer {
     pub async fn merge(&self, history: &str) -> Result<Vec<PublicKey>, Error> {
         let report = self
             .call(async |client| {
-                together::history::import(client, history.to_owned().into(), false).await
+                cross_check::history::import(client, history.to_owned().into(), false).await
             })
             .await?
             .certain()?;
@@ -311,12 +311,12 @@ impl Importer {
             .collect())
     }
 
-    /// See [`together::history::pass_to_holders`].
+    /// See [`cross_check::history::pass_to_holders`].
     pub(super) async fn pass_history_to_holders(
         &self,
         keys: &[PublicKey],
     ) -> Result<(), SendError> {
-        self.call(async |client| together::history::pass_to_holders(client, keys).await)
+        self.call(async |client| cross_check::history::pass_to_holders(client, keys).await)
             .await
     }
 

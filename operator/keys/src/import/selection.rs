@@ -2,8 +2,8 @@
 
 use super::report::DUPLICATE;
 use crate::console::{Console, KeyOutcome, Question};
+use consigner_client::cross_check::View;
 use consigner_client::job::JobResult;
-use consigner_client::together::View;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::{Dispute, KeyView};
 use consigner_wire::holder_health::CLIENTS_STOP;

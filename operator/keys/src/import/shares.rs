@@ -1,7 +1,7 @@
 //! Checks the list of holders before an import splits keys among them.
 
 use consigner_client::ClusterClient;
-use consigner_client::together::{self, View};
+use consigner_client::cross_check::{self, View};
 use consigner_rules::threshold::view::KeyView;
 use consigner_wire::ClusterStatus;
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ pub(super) async fn warnings(client: &ClusterClient, view: &View) -> Vec<String>
 async fn voters(client: &ClusterClient) -> Option<BTreeSet<u64>> {
     let read =
         |status: &ClusterStatus| Some(status.reports().next()?.voters.iter().copied().collect());
-    let voters = together::fact(client, read).await.ok()?;
+    let voters = cross_check::fact(client, read).await.ok()?;
     voters.despite_doubts("they can only stop an import, or warn")
 }
 

@@ -8,7 +8,7 @@ use crate::history::maxima::{Marks, Maxima, parse_field};
 use crate::import::BATCH;
 use consigner_base::error::Result;
 use consigner_base::{bail, time};
-use consigner_client::together::history::{self, KeySelection};
+use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_postgres::web3signer::moves::Way;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;

@@ -5,7 +5,7 @@ mod world;
 use super::Plan;
 use crate::facts::State;
 use crate::findings::{NotFormed, Refusal, Remark};
-use crate::options::{Orders, Repair, Scope};
+use crate::options::{Options, Repair, Scope};
 use consigner_directory::goal::{NODE_SETTINGS, Service};
 use consigner_safety::hosts::Formation;
 use fastrand::Rng;
@@ -16,17 +16,17 @@ use world::{CERTIFICATE, Directory, Host, World};
 const SEEDS: u64 = 150;
 const EVENTS: usize = 12;
 
-fn orders() -> Orders {
-    Orders {
+fn options() -> Options {
+    Options {
         repair: Repair::IfNeeded,
-        ..Orders::default()
+        ..Options::default()
     }
 }
 
 fn installed(size: u64, has_shares: bool) -> (World, Directory) {
     let mut world = World::default();
     let mut directory = Directory::new(size);
-    world.apply(&mut directory, &orders()).unwrap();
+    world.apply(&mut directory, &options()).unwrap();
     world.holders = has_shares.then(|| world.voters.clone());
     (world, directory)
 }
@@ -47,7 +47,7 @@ fn outline(plan: &Plan) -> String {
 
 /// The refusal itself, whether or not it offers to hand out files.
 fn refusal(world: &World, directory: &Directory) -> Refusal {
-    let refusal = world.plan(directory, &orders()).unwrap_err();
+    let refusal = world.plan(directory, &options()).unwrap_err();
     if let Refusal::ChangeMustWait(reason) = refusal {
         return *reason;
     }
@@ -103,14 +103,14 @@ fn every_job_finishes_wherever_it_is_killed() {
         for killed_at in 0.. {
             let (mut world, mut directory) = installed(4, true);
             job(&mut directory);
-            let plan = world.plan(&directory, &orders()).unwrap();
+            let plan = world.plan(&directory, &options()).unwrap();
             assert_eq!(outline(&plan), expected);
             if killed_at == plan.steps.len() {
                 break;
             }
 
             kill(&mut world, &mut directory, &plan, killed_at);
-            world.apply(&mut directory, &orders()).unwrap();
+            world.apply(&mut directory, &options()).unwrap();
             assert_converged(&mut world, &directory);
         }
     }
@@ -133,7 +133,7 @@ fn with_a_host_down_files_go_out_but_no_needed_node_restarts() {
         directory.edit(NODE_SETTINGS);
         world.host("host1").is_off = true;
 
-        let plan = world.plan(&directory, &orders()).unwrap();
+        let plan = world.plan(&directory, &options()).unwrap();
 
         assert_eq!(outline(&plan).matches("copy").count() as u64, size - 1);
         assert_eq!(outline(&plan).matches("restart").count(), restarts);
@@ -155,24 +155,27 @@ fn a_single_node_restarts_only_by_order() {
     let (world, mut directory) = installed(1, false);
     directory.edit(NODE_SETTINGS);
 
-    for (orders, expected) in [
-        (orders(), ""),
+    for (options, expected) in [
+        (options(), ""),
         (
-            Orders {
+            Options {
                 allow_pause: true,
-                ..orders()
+                ..options()
             },
             "restart 1",
         ),
         (
-            Orders {
+            Options {
                 restart: [1].into(),
-                ..orders()
+                ..options()
             },
             "restart 1",
         ),
     ] {
-        assert_eq!(outline(&world.plan(&directory, &orders).unwrap()), expected);
+        assert_eq!(
+            outline(&world.plan(&directory, &options).unwrap()),
+            expected
+        );
     }
 }
 
@@ -201,9 +204,9 @@ fn empty_hosts_get_no_second_cluster() {
             world
                 .plan(
                     &directory,
-                    &Orders {
+                    &Options {
                         form: true,
-                        ..orders()
+                        ..options()
                     }
                 )
                 .is_err()
@@ -216,7 +219,7 @@ fn each_mistake_gets_its_own_refusal() {
     let (mut world, mut directory) = installed(4, true);
     let outdated = directory.copy();
     directory.edit(CERTIFICATE);
-    world.apply(&mut directory, &orders()).unwrap();
+    world.apply(&mut directory, &options()).unwrap();
     assert_matches!(
         refusal(&world, &outdated),
         Refusal::OutdatedDirectory { .. }
@@ -228,7 +231,7 @@ fn each_mistake_gets_its_own_refusal() {
 
     directory.add("host2", Some(2));
     assert_eq!(
-        world.plan(&directory, &Orders::default()).err(),
+        world.plan(&directory, &Options::default()).err(),
         Some(Refusal::NoKeystores)
     );
     world.host("host1").is_off = true;
@@ -268,16 +271,16 @@ fn live(rng: &mut Rng) -> &'static str {
 
     for _ in 0..EVENTS {
         let scope = [Scope::Files, Scope::Settings, Scope::Joins].get(rng.usize(..10));
-        let orders = Orders {
+        let options = Options {
             scope: scope.copied().unwrap_or_default(),
-            ..orders()
+            ..options()
         };
         let used = if rng.u8(..6) == 0 {
             &mut safe
         } else {
             &mut directory
         };
-        if let Ok(plan) = world.plan(used, &orders) {
+        if let Ok(plan) = world.plan(used, &options) {
             kill(&mut world, used, &plan, rng.usize(..=2 * plan.steps.len()));
         }
         if has_shares && world.holders.is_none() && world.signs() {
@@ -294,7 +297,7 @@ fn live(rng: &mut Rng) -> &'static str {
     }
 
     recover(&mut world);
-    match world.apply(&mut directory, &orders()) {
+    match world.apply(&mut directory, &options()) {
         Ok(plan) if plan.left.is_empty() => {
             assert_converged(&mut world, &directory);
             "converged"

@@ -1,9 +1,9 @@
 //! The choice of doppelganger protection, on hosts that run 0.5.0.
 
 use super::world::{Directory, World};
-use super::{installed, orders};
+use super::{installed, options};
 use crate::findings::{Refusal, Remark};
-use crate::options::Orders;
+use crate::options::Options;
 use crate::package::{Build, Package};
 use crate::plan::Action;
 use consigner_directory::goal::{NODE_SETTINGS, Protection};
@@ -17,7 +17,7 @@ fn on_the_last_release(protection: Protection) -> (World, Directory) {
     (world, directory)
 }
 
-fn upgrade() -> Orders {
+fn upgrade() -> Options {
     let package = Some(Package {
         file: "new.deb".into(),
         build: Some(Build {
@@ -26,16 +26,16 @@ fn upgrade() -> Orders {
         }),
         may_downgrade: false,
     });
-    Orders {
+    Options {
         package,
-        ..orders()
+        ..options()
     }
 }
 
 #[test]
 fn a_public_network_is_upgraded_only_with_beacon_nodes_or_the_opt_out() {
     let (world, mut directory) = on_the_last_release(Protection::Unchosen);
-    assert!(world.plan(&directory, &orders()).is_ok());
+    assert!(world.plan(&directory, &options()).is_ok());
 
     assert_eq!(
         world.plan(&directory, &upgrade()).err(),
@@ -53,14 +53,14 @@ fn a_node_gets_its_beacon_nodes_only_with_a_program_that_knows_the_setting() {
         let settings = &mut target.files.get_mut(NODE_SETTINGS).unwrap().content;
         settings.extend(b"\nbeacon.url: [\"http://a\"]");
     }
-    let deliveries = |orders: &Orders| {
-        let steps = world.plan(&directory, orders).unwrap().steps;
+    let deliveries = |options: &Options| {
+        let steps = world.plan(&directory, options).unwrap().steps;
         let delivers = |action: &Action| matches!(action, Action::Restart { delivery, .. } if delivery.has(NODE_SETTINGS));
         steps.iter().filter(|step| delivers(&step.action)).count()
     };
 
-    assert_eq!(deliveries(&orders()), 0);
+    assert_eq!(deliveries(&options()), 0);
     assert_eq!(deliveries(&upgrade()), 3);
-    let notes = world.plan(&directory, &orders()).unwrap().notes;
+    let notes = world.plan(&directory, &options()).unwrap().notes;
     assert!(notes.contains(&Remark::TooOldForProtection(1)), "{notes:?}");
 }

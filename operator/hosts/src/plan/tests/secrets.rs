@@ -1,10 +1,10 @@
 //! Which secrets are sealed, and which are erased.
 
 use super::world::{Directory, World};
-use super::{installed, orders, outline};
+use super::{installed, options, outline};
 use crate::facts::{Found, Tpm};
 use crate::findings::Remark;
-use crate::options::Orders;
+use crate::options::Options;
 use crate::package::{Build, Package};
 use crate::plan::erasure::Erasure;
 use crate::plan::{Action, Plan};
@@ -109,7 +109,7 @@ fn a_key_takes_the_form_that_its_host_can_open() {
         let (mut world, directory) = with_a_key();
         change(&mut world.host("host1").found);
 
-        let plan = world.plan(&directory, &orders()).unwrap();
+        let plan = world.plan(&directory, &options()).unwrap();
 
         assert_eq!(steps_on_first(&plan), expected, "case {number}");
     }
@@ -131,9 +131,9 @@ fn the_plain_key_returns_before_an_older_program_starts() {
     let plan = world
         .plan(
             &directory,
-            &Orders {
+            &Options {
                 package,
-                ..orders()
+                ..options()
             },
         )
         .unwrap();
@@ -163,7 +163,7 @@ fn only_copies_of_the_directorys_keys_go() {
     store(found, "/etc/consigner/.former/sealing.key", KEY);
     store(found, "/etc/consigner/shared/master-2.key", "another");
 
-    let plan = world.plan(&directory, &orders()).unwrap();
+    let plan = world.plan(&directory, &options()).unwrap();
 
     let actions: Vec<_> = plan.steps.into_iter().map(|step| step.action).collect();
     assert_eq!(actions, [Action::Seal(1, copies.map(str::to_owned).into())]);
@@ -172,7 +172,7 @@ fn only_copies_of_the_directorys_keys_go() {
     );
 
     seal(&mut world.host("host1").found, "another");
-    assert!(world.plan(&directory, &orders()).is_err());
+    assert!(world.plan(&directory, &options()).is_err());
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn a_former_node_keeps_its_shares_until_the_keys_are_repaired() {
     directory.remove(5);
     world.voters.remove(&5);
 
-    let plan = world.plan(&directory, &Orders::default()).unwrap();
+    let plan = world.plan(&directory, &Options::default()).unwrap();
 
     assert_eq!(outline(&plan), "stop 5");
     assert!(

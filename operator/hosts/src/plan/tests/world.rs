@@ -4,7 +4,7 @@
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
 use crate::findings::Refusal;
-use crate::options::Orders;
+use crate::options::Options;
 use crate::plan::{Action, Plan, Step, plan};
 use consigner_base::error::Error;
 use consigner_directory::checksum;
@@ -161,7 +161,7 @@ impl World {
         self.hosts.entry(name.to_owned()).or_default()
     }
 
-    pub fn plan(&self, directory: &Directory, orders: &Orders) -> Result<Plan, Refusal> {
+    pub fn plan(&self, directory: &Directory, options: &Options) -> Result<Plan, Refusal> {
         let goal = &directory.goal;
         let look = |target: &Target| {
             let host = self.hosts.get(&target.host).cloned().unwrap_or_default();
@@ -182,14 +182,14 @@ impl World {
                 .collect(),
             cluster: self.cluster(goal),
         };
-        plan(goal, orders, &facts)
+        plan(goal, options, &facts)
     }
 
     /// Returns the last plan, which has no steps.
-    pub fn apply(&mut self, directory: &mut Directory, orders: &Orders) -> Result<Plan, Refusal> {
+    pub fn apply(&mut self, directory: &mut Directory, options: &Options) -> Result<Plan, Refusal> {
         let mut done = Vec::new();
         loop {
-            let plan = self.plan(directory, orders)?;
+            let plan = self.plan(directory, options)?;
             if plan.steps.is_empty() {
                 return Ok(plan);
             }

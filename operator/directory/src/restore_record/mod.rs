@@ -1,5 +1,7 @@
 //! What a restore has been told and has learnt. `consigner init restore` hands it on to the next one.
 
+mod migrate;
+
 use crate::batch;
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Result};
@@ -24,7 +26,8 @@ const RECORD_BYTES_MAX: u64 = 64 << 20;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
-    pub told: Told,
+    #[serde(rename = "told")]
+    pub flags: RememberedFlags,
     pub stage: Stage,
     /// The checksum of the backup from which the first node was restored.
     pub backup: Option<String>,
@@ -51,7 +54,7 @@ pub enum Stage {
 /// The flags that stay in force for every further attempt.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Told {
+pub struct RememberedFlags {
     pub deleted: BTreeSet<PublicKey>,
     pub policy: Option<PathBuf>,
     pub interchanges: BTreeSet<PathBuf>,
@@ -70,33 +73,6 @@ pub struct Earlier {
     pub stage: Stage,
     pub backup: Option<String>,
     pub deleted: BTreeSet<PublicKey>,
-}
-
-impl Told {
-    /// The flags that the script of 0.4.0 has noted: quoted pairs, and then the ignored hosts.
-    fn of_script(line: &str) -> Self {
-        let (quoted, ignored) = line.split_once("--ignore-disk").unwrap_or((line, ""));
-        let words = quoted.trim().trim_matches('\'').split("' '");
-        let words = Vec::from_iter(words.map(|it| it.replace("'\\''", "'")));
-        let values = |flag: &'static str| {
-            words
-                .windows(2)
-                .filter(move |it| it[0] == flag)
-                .map(|it| &it[1])
-        };
-        let paths = |flag| values(flag).flat_map(std::path::absolute);
-        Self {
-            deleted: values("--deleted")
-                .flat_map(|it| it.split(','))
-                .flat_map(str::parse)
-                .collect(),
-            policy: paths("--policy").next(),
-            interchanges: paths("--interchange").collect(),
-            archive: values("--archive").next().is_some(),
-            ignored_disks: ignored.split_whitespace().map(str::to_owned).collect(),
-            former_clusters: BTreeSet::new(),
-        }
-    }
 }
 
 impl Record {
@@ -119,7 +95,7 @@ impl Record {
 
         let mut record = Self::default();
         if dir.join(STARTED).try_exists()? {
-            record.told = Told::of_script(&batch::read(&dir.join(STARTED))?);
+            record.flags = migrate::flags_of_script(&batch::read(&dir.join(STARTED))?);
         }
         Ok(record)
     }
@@ -145,10 +121,10 @@ impl Record {
         let deleted_later = std::mem::take(&mut record.deleted_later);
         if is_complete {
             // That cluster knows by itself what has become of the other keys since.
-            let told = std::mem::take(&mut record.told);
-            record.told.deleted = &told.deleted & &deleted_later;
-            earlier.deleted = told.deleted;
-            record.told.former_clusters = told.former_clusters;
+            let remembered = std::mem::take(&mut record.flags);
+            record.flags.deleted = &remembered.deleted & &deleted_later;
+            earlier.deleted = remembered.deleted;
+            record.flags.former_clusters = remembered.former_clusters;
         }
         record.earlier.insert(0, earlier);
         record.members.extend(members);
@@ -172,7 +148,7 @@ impl Record {
             let is_complete = record.is_complete(dir);
             for key in keys {
                 // An attempt that is only repeated names the keys that the first node has never had.
-                let is_new = record.told.deleted.insert(*key);
+                let is_new = record.flags.deleted.insert(*key);
                 if is_complete || (is_new && dir.join(STARTED).exists()) {
                     record.deleted_later.insert(*key);
                 }
@@ -200,7 +176,7 @@ impl Record {
         let later = self.earlier.iter().take_while(|it| it.cluster != source);
         later
             .flat_map(|it| &it.deleted)
-            .chain(&self.told.deleted)
+            .chain(&self.flags.deleted)
             .copied()
             .collect()
     }
@@ -226,8 +202,8 @@ mod tests {
         let flags = format!("'--policy' '/it'\\''s' '--deleted' '{key},{key}' --ignore-disk a b\n");
         write_file(&dir.join(STARTED), &flags).unwrap();
         assert_eq!(next().deleted_since(restored), [key].into());
-        assert_eq!(next().told.policy, Some("/it's".into()));
-        assert_eq!(Vec::from_iter(next().told.ignored_disks), ["a", "b"]);
+        assert_eq!(next().flags.policy, Some("/it's".into()));
+        assert_eq!(Vec::from_iter(next().flags.ignored_disks), ["a", "b"]);
 
         let later = PublicKey([8; 48]);
         Record::add_deleted(dir, &[key, later]).unwrap();

@@ -1,4 +1,5 @@
-//! Certificate holders: which CA issues each one's certificate, and where its files are stored.
+//! A principal is whoever has a certificate: a node's listener, a client, the balancer or an administrator.
+//! This module says which CA issues that certificate, and where its files are stored.
 
 use crate::certs::{Subject, Usage};
 use crate::plan::{BALANCER_NAME, Node, Plan};
@@ -54,9 +55,9 @@ pub enum Bundle {
     Pkcs12 { file: String, password_file: String },
 }
 
-/// The holder of one certificate. All paths are relative to the directory.
+/// One key and its certificate. All paths are relative to the directory.
 #[derive(Debug)]
-pub struct Holder {
+pub struct Principal {
     /// The file name, without extension, of the certificate request and of the signed certificate.
     pub stem: String,
     pub subject: Subject,
@@ -64,12 +65,12 @@ pub struct Holder {
     pub cert_file: String,
     pub key_file: String,
     pub bundle: Option<Bundle>,
-    /// The CAs that the holder trusts to verify the other side, each with the path of the holder's
+    /// The CAs that the principal trusts to verify the other side, each with the path of the principal's
     /// copy.
     pub trusts: Vec<(Ca, String)>,
 }
 
-impl Holder {
+impl Principal {
     pub fn all(plan: &Plan) -> Vec<Self> {
         let nodes = plan.nodes.iter().flat_map(|node| Self::of_node(plan, node));
         let clients = plan.active_clients().map(|name| Self::client(name));
@@ -81,16 +82,16 @@ impl Holder {
             .collect()
     }
 
-    /// The holders that are in the old plan but not in the new one.
+    /// The principals that are in the old plan but not in the new one.
     pub fn removed(old: &Plan, new: &Plan) -> Vec<Self> {
         let staying = Self::all(new);
         Self::all(old)
             .into_iter()
-            .filter(|holder| !staying.iter().any(|other| other.stem == holder.stem))
+            .filter(|principal| !staying.iter().any(|other| other.stem == principal.stem))
             .collect()
     }
 
-    /// A node's two holders. The API and the peer listener each have their own key, and only the
+    /// A node's two principals. The API and the peer listener each have their own key, and only the
     /// peer certificate can be used to call other nodes.
     pub fn of_node(plan: &Plan, node: &Node) -> [Self; 2] {
         let name = node.name();
@@ -177,14 +178,14 @@ impl Holder {
         }
     }
 
-    /// Whether a name given by the operator refers to this holder. A node's name matches both of
+    /// Whether a name given by the operator refers to this principal. A node's name matches both of
     /// the node's certificates.
     pub fn matches_name(&self, name: &str) -> bool {
         self.subject.name == name
             || (self.issuer == Ca::Nodes && self.subject.name == format!("{name}-api"))
     }
 
-    /// The path of the holder's copy of the certificate of `ca`, if the holder trusts that CA.
+    /// The path of the principal's copy of the certificate of `ca`, if the principal trusts that CA.
     pub fn trust_file_for(&self, ca: Ca) -> Option<&str> {
         self.trusts
             .iter()
@@ -192,7 +193,7 @@ impl Holder {
             .map(|(_, copy)| copy.as_str())
     }
 
-    /// All of the holder's files.
+    /// All of the principal's files.
     pub fn files(&self) -> Vec<String> {
         let mut files = vec![self.cert_file.clone(), self.key_file.clone()];
         match &self.bundle {

@@ -1,0 +1,29 @@
+//! Reads what the restore script of 0.4.0 has left in a directory.
+
+use super::RememberedFlags;
+use std::collections::BTreeSet;
+
+/// The flags that the script of 0.4.0 has noted: quoted pairs, and then the ignored hosts.
+pub(super) fn flags_of_script(line: &str) -> RememberedFlags {
+    let (quoted, ignored) = line.split_once("--ignore-disk").unwrap_or((line, ""));
+    let words = quoted.trim().trim_matches('\'').split("' '");
+    let words = Vec::from_iter(words.map(|it| it.replace("'\\''", "'")));
+    let values = |flag: &'static str| {
+        words
+            .windows(2)
+            .filter(move |it| it[0] == flag)
+            .map(|it| &it[1])
+    };
+    let paths = |flag| values(flag).flat_map(std::path::absolute);
+    RememberedFlags {
+        deleted: values("--deleted")
+            .flat_map(|it| it.split(','))
+            .flat_map(str::parse)
+            .collect(),
+        policy: paths("--policy").next(),
+        interchanges: paths("--interchange").collect(),
+        archive: values("--archive").next().is_some(),
+        ignored_disks: ignored.split_whitespace().map(str::to_owned).collect(),
+        former_clusters: BTreeSet::new(),
+    }
+}
