@@ -37,7 +37,7 @@ const GREETED: &str = "consigner-mark: greeted";
 /// The exit code of `ssh` itself. Any other is that of a program on the host.
 const SSH_FAILED: i32 = 255;
 
-/// Makes a task wait for that of a killed run, or of a script of 0.4.0.
+/// A task goes on when its run is killed. This prefix makes the next task on that machine wait for it.
 const IN_TURN: [&str; 5] = [
     "flock",
     "--close",

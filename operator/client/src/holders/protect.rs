@@ -35,7 +35,7 @@ impl Holders<'_> {
             |index| allow_future || may_raise(&before.reports(index), &histories[index]);
         let allowed = (0..histories.len()).filter(|it| is_allowed(*it));
 
-        // A holder of 0.4.0 refuses this order, but may have no need of it. One that took it alone would
+        // An empty order shows first whether enough holders take it. One that was raised alone would
         // look as if it lied about the time.
         let raise = |histories| self.order_all(Order::Raise { histories });
         let mut raised = raise(Vec::new()).await;
@@ -76,7 +76,7 @@ impl Holders<'_> {
 
     /// Bounds that floor, and looks at what the holders have made of it.
     pub(crate) async fn bound_floor(&self, bounds: Bounds) -> Result<(), CallError> {
-        // A holder of 0.4.0 refuses this order, but has no floor to shorten.
+        // The floors decide, and not the answers: a holder that refuses may have no floor to shorten.
         let answers = self.order_all(Order::BoundFloor(bounds)).await;
         let reports = self.resume_floors().await;
         if !bounds.are_reached(&reports) {

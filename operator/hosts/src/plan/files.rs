@@ -26,7 +26,7 @@ impl Differences {
 
             let delivery = match file.kind {
                 FileKind::ReadAtStart if found.has(name) => &mut differences.with_restart,
-                // A power cut after the installer of 0.4.0 has left such files empty.
+                // An empty one is replaced, because a power cut during an installation can leave it so.
                 FileKind::InstalledOnce if !found.has_content(name, b"") => continue,
                 FileKind::Irreplaceable if found.has(name) && !found.has_content(name, b"") => {
                     continue;
