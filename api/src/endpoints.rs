@@ -450,7 +450,7 @@ mod tests {
             .collect();
 
         assert_eq!(
-            Vec::from_iter(documented.symmetric_difference(&served)),
+            documented.symmetric_difference(&served).collect::<Vec<_>>(),
             Vec::<&(&str, Vec<&str>)>::new()
         );
     }

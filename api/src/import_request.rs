@@ -155,7 +155,7 @@ impl ImportRequest {
     /// The keys that the caller may not import.
     fn denied_keys(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
         let access = self.admin.key_access()?;
-        let allowed = BTreeSet::from_iter(access.filter_allowed(keys.to_vec()));
+        let allowed: BTreeSet<_> = access.filter_allowed(keys.to_vec()).into_iter().collect();
 
         let denied = keys.iter().filter(|key| !allowed.contains(key));
         Ok(self.admin.app.cluster.read(|state| {
@@ -266,20 +266,22 @@ impl ImportRequest {
             });
         }
 
-        let new_keys = Vec::from_iter(candidates.iter().map(|it| *it.public_key()));
+        let new_keys: Vec<_> = candidates.iter().map(|it| *it.public_key()).collect();
         app.audit
             .record_all_begun(new_keys.iter().map(|key| begun.with_key(Some(key))))
             .await?;
         let importing = app.signer.import_keys(candidates);
         let imported = match self.abandoned.run_until_cancelled(importing).await {
-            Some(results) => Vec::from_iter(results.into_iter().map(|it| self.to_key_result(it))),
+            Some(results) => results
+                .into_iter()
+                .map(|it| self.to_key_result(it))
+                .collect::<Vec<_>>(),
             None => {
                 let reason = "the caller has left before the import was confirmed";
-                Vec::from_iter(
-                    new_keys
-                        .into_iter()
-                        .map(|key| KeyResult::error(Some(key), reason.to_owned())),
-                )
+                new_keys
+                    .into_iter()
+                    .map(|key| KeyResult::error(Some(key), reason.to_owned()))
+                    .collect::<Vec<_>>()
             }
         };
         let mut imported = imported.into_iter();

@@ -31,7 +31,7 @@ mod tests {
     #[test]
     fn an_empty_value_counts_and_a_bare_name_does_not() {
         let query = "cluster&cluster=&clusters=a&b=cluster=c&cluster=d";
-        assert_eq!(Vec::from_iter(values(query, "cluster")), ["", "d"]);
+        assert_eq!(values(query, "cluster").collect::<Vec<_>>(), ["", "d"]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ pub fn text(text: &str, width: usize) -> String {
         let indent = line.chars().take_while(|it| *it == ' ').count();
         words(line, indent, indent + HANGING_INDENT, width).join("\n")
     };
-    Vec::from_iter(text.split('\n').map(fit)).join("\n")
+    text.split('\n').map(fit).collect::<Vec<_>>().join("\n")
 }
 
 /// Fills lines with the words of `text`. A long word, such as a public key, gives up its indent
@@ -44,7 +44,7 @@ pub fn words(text: &str, first_indent: usize, indent: usize, width: usize) -> Ve
 fn unbroken_parts(text: &str, width: usize) -> Vec<String> {
     let mut parts: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
-        let letters = Vec::from_iter(word.chars());
+        let letters: Vec<_> = word.chars().collect();
         if let Some(command) = parts.last_mut()
             && command.matches('`').count() % 2 == 1
             && command.chars().count() + 1 + letters.len() <= width
@@ -52,7 +52,11 @@ fn unbroken_parts(text: &str, width: usize) -> Vec<String> {
             command.push(' ');
             command.push_str(word);
         } else {
-            parts.extend(letters.chunks(width).map(String::from_iter));
+            parts.extend(
+                letters
+                    .chunks(width)
+                    .map(|part| part.iter().collect::<String>()),
+            );
         }
     }
     parts

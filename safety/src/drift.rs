@@ -60,7 +60,9 @@ mod tests {
 
         for (offsets, expected) in cases {
             let offsets = (1..).zip(offsets.iter().copied()).collect();
-            let drifted = Vec::from_iter((1..=3).filter(|id| has_drifted(*id, &voters, &offsets)));
+            let drifted: Vec<_> = (1..=3)
+                .filter(|id| has_drifted(*id, &voters, &offsets))
+                .collect();
             assert_eq!(drifted, expected, "{offsets:?}");
         }
     }

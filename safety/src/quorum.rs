@@ -28,7 +28,7 @@ pub fn distance(
 ) -> Duration {
     let to_majority = |voters: &BTreeSet<u64>| {
         let others = voters.iter().copied().filter(|node| *node != me);
-        let mut trips = Vec::from_iter(others.filter_map(&round_trip));
+        let mut trips: Vec<_> = others.filter_map(&round_trip).collect();
         trips.sort_unstable();
         trips.truncate(majority(voters.len()) - usize::from(voters.contains(&me)));
         trips.pop()

@@ -197,7 +197,7 @@ mod tests {
             (&[90_000], 100_000),
         ] {
             let mut witness = Witness::new(100_000, 0);
-            let readings = Vec::from_iter(peers_ms.iter().map(|peer_ms| (*peer_ms, 105_000)));
+            let readings: Vec<_> = peers_ms.iter().map(|peer_ms| (*peer_ms, 105_000)).collect();
 
             witness.compare_clocks(105_000, &readings);
 

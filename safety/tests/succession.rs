@@ -110,7 +110,7 @@ struct World {
 impl World {
     fn step(&mut self, rule: Rule, action: Action) -> Option<()> {
         let off = (0..self.clusters.len()).filter(|it| !self.clusters[*it].runs());
-        let off = Vec::from_iter(off);
+        let off: Vec<_> = off.into_iter().collect();
         self.steps += 1;
         self.now_ms += STEP_MS;
         match action {

@@ -155,7 +155,7 @@ impl Nodes {
 
     /// The order of the list, with nodes that are down last.
     pub(crate) fn ranked(&self) -> Vec<usize> {
-        let mut order = Vec::from_iter(0..self.len());
+        let mut order: Vec<_> = (0..self.len()).collect();
         order.sort_by_key(|node| self.is_down(*node));
         order
     }

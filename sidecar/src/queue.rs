@@ -256,7 +256,7 @@ mod tests {
     #[test]
     fn a_full_backlog_leaves_room_for_each_more_urgent_class() {
         let queues = Queues::new(1_000, CancellationToken::new(), CancellationToken::new());
-        let fill = |class| Vec::from_iter(std::iter::from_fn(|| queues.admit(class)));
+        let fill = |class| std::iter::from_fn(|| queues.admit(class)).collect::<Vec<_>>();
 
         let admitted = [
             Class::Rest,

@@ -17,7 +17,7 @@ impl Signer {
     /// Has this host's holder carry out the order of one of [`Self::holder_admins`]. Needs no quorum.
     pub async fn order_holder(&self, order: Order) -> Result<OrderAnswer, SignerError> {
         let keys = order.keys();
-        if keys.len() > ORDER_KEYS_MAX || BTreeSet::from_iter(&keys).len() < keys.len() {
+        if keys.len() > ORDER_KEYS_MAX || keys.iter().collect::<BTreeSet<_>>().len() < keys.len() {
             return Err(SignerError::Invalid(format!(
                 "an order names at most {ORDER_KEYS_MAX} validators, each of them once"
             )));

@@ -52,7 +52,10 @@ impl Signer {
             self.check_not_withheld(state, &request.public_key)
         };
 
-        let requests = Vec::from_iter(requests.iter().map(|parsed| SignRequest::clone(parsed)));
+        let requests: Vec<_> = requests
+            .iter()
+            .map(|parsed| SignRequest::clone(parsed))
+            .collect();
         let authorize = self.cluster.authorize(&requests, client, routing, admit);
         let permits = Span::child("authorize", Kind::Internal)
             .around(authorize, |record, permits| {

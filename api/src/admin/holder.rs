@@ -49,7 +49,10 @@ pub(crate) async fn order(
                 .filter_map(|(end, it)| Some(format!(", to at {end} target epoch {}", it?.target)));
             (
                 Operation::ClusterResume,
-                format!("this holder's floor{}", String::from_iter(epochs)),
+                format!(
+                    "this holder's floor{}",
+                    epochs.into_iter().collect::<String>()
+                ),
             )
         }
         Order::Raise { histories } => (
@@ -128,7 +131,7 @@ async fn change_shares(
         Ok(answer) => Some(answer.keys.get(index)?.as_ref().err()?.to_string()),
         Err(error) => Some(error.to_string()),
     };
-    let failures = Vec::from_iter((0..keys.len()).map(failure));
+    let failures: Vec<_> = (0..keys.len()).map(failure).collect();
 
     let outcomes = keys.iter().zip(&failures).map(|(key, failure)| {
         let event = match failure {

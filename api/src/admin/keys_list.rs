@@ -39,12 +39,11 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
         (keys, sealers)
     });
     let shared = app.cluster.read(|state| {
-        Vec::from_iter(
-            state
-                .keys()
-                .filter(|key| key.is_shared())
-                .map(|key| key.public_key),
-        )
+        state
+            .keys()
+            .filter(|key| key.is_shared())
+            .map(|key| key.public_key)
+            .collect::<Vec<_>>()
     });
     let open_shares = app.signer.open_shares(&shared).await;
     admin.recheck_locally()?;

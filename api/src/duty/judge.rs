@@ -642,12 +642,11 @@ impl<'a> Evidence<'a> {
 
 /// Sentences about the records that are missing.
 fn describe_gaps(question: &Question, archive: &ArchiveEvidence, members: &Members) -> Vec<String> {
-    let mut gaps = Vec::from_iter(
-        archive
-            .gap
-            .iter()
-            .map(|gap| format!("Whether it was signed, because {gap}.")),
-    );
+    let mut gaps: Vec<_> = archive
+        .gap
+        .iter()
+        .map(|gap| format!("Whether it was signed, because {gap}."))
+        .collect();
 
     let relevant_from_ms = question
         .due

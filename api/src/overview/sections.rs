@@ -68,8 +68,10 @@ fn key_problem(node: &NodeStatus) -> Option<String> {
 /// The keys section, for a cluster that holds `total` keys.
 pub(super) fn keys(status: &ClusterStatus, holders: Option<&HolderHealth>, total: u64) -> Section {
     let details: Vec<String> = status.reports().filter_map(key_problem).collect();
-    let waiting_per_node =
-        Vec::from_iter(status.reports().map(|node| node.description.keys_waiting));
+    let waiting_per_node: Vec<_> = status
+        .reports()
+        .map(|node| node.description.keys_waiting)
+        .collect();
     let most_waiting = waiting_per_node.iter().copied().max().unwrap_or(0);
 
     if most_waiting > 0 {
@@ -111,7 +113,10 @@ pub(super) fn keys(status: &ClusterStatus, holders: Option<&HolderHealth>, total
         .flat_map(|node| &node.description.sealers)
         .map(|sealer| sealer.kind.as_str())
         .collect();
-    let sealer = format!("Sealer: {}.", Vec::from_iter(kinds).join(", "));
+    let sealer = format!(
+        "Sealer: {}.",
+        kinds.into_iter().collect::<Vec<_>>().join(", ")
+    );
     if let Some(holders) = holders {
         return shares(status, holders, sealer);
     }

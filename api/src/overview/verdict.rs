@@ -323,7 +323,7 @@ impl Facts<'_> {
                         and run `consigner doctor`.";
             ("no node is ready", advice)
         };
-        let cause = Vec::from_iter(reasons).join("; ");
+        let cause = reasons.into_iter().collect::<Vec<_>>().join("; ");
         Some(finding(Level::Critical, problem, cause, advice))
     }
 

@@ -278,7 +278,12 @@ async fn a_duty_is_lost_only_if_no_request_gets_it_signed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_that_find_no_room_to_wait_go_on_at_once() {
     let (network, root) = mainnet();
-    let node = Node::with_keys(network, root, &Vec::from_iter((0..8).map(interop_secret))).await;
+    let node = Node::with_keys(
+        network,
+        root,
+        &(0..8).map(interop_secret).collect::<Vec<_>>(),
+    )
+    .await;
     let api = router(node.app_with(|app| {
         app.limits.sign_requests_max = 2;
         app.preferred_client = Some(preferred_at::<0>(&node));

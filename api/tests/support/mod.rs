@@ -367,7 +367,7 @@ impl Site {
         for id in 1..=3 {
             nodes.push(self.node_with_lease(id, lease).await);
         }
-        nodes[0].initialise(&Vec::from_iter(&nodes)).await;
+        nodes[0].initialise(&nodes.iter().collect::<Vec<_>>()).await;
         nodes
     }
 

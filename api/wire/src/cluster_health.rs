@@ -185,7 +185,10 @@ impl<'a> ClusterHealth<'a> {
     /// Names the nodes of other clusters with the same keys that the members have met.
     #[must_use]
     pub fn other_signer_finding(&self) -> Option<Finding> {
-        let met = Vec::from_iter(self.reports().flat_map(|it| &it.description.other_signers));
+        let met: Vec<_> = self
+            .reports()
+            .flat_map(|it| &it.description.other_signers)
+            .collect();
         let is_running = met.iter().map(|it| it.is_running).max()?;
         let named = met.iter().filter(|it| it.is_running == is_running);
         // The members may know one node under different names.
@@ -196,8 +199,8 @@ impl<'a> ClusterHealth<'a> {
                 it.is_unidentified().then(|| it.host.clone()),
             )
         };
-        let names = BTreeMap::from_iter(named.map(|it| (identity(it), it.to_string())));
-        let names = Vec::from_iter(names.into_values()).join(", ");
+        let names: BTreeMap<_, _> = named.map(|it| (identity(it), it.to_string())).collect();
+        let names = names.into_values().collect::<Vec<_>>().join(", ");
 
         let page = "docs/runbooks/restore.md#if-old-hosts-return";
         Some(if is_running {
@@ -410,7 +413,7 @@ impl<'a> StateComparison<'a> {
 
         let mut comparison = Self::Unknown;
         for (index, digests) in by_index {
-            if BTreeSet::from_iter(digests.values()).len() > 1 {
+            if digests.values().collect::<BTreeSet<_>>().len() > 1 {
                 return Self::Diverged { index, digests };
             }
 
@@ -525,7 +528,7 @@ mod tests {
                 },
                 health.ready_count(),
                 health.spare(),
-                String::from_iter(findings)
+                findings.into_iter().collect::<String>()
             )
         };
         fn holder(status: &mut ClusterStatus, id: usize) -> &mut HolderStatus {
@@ -672,7 +675,11 @@ mod tests {
         let health = ClusterHealth::of(&status);
 
         assert_eq!(
-            Vec::from_iter(health.members.iter().map(|member| member.readiness)),
+            health
+                .members
+                .iter()
+                .map(|member| member.readiness)
+                .collect::<Vec<_>>(),
             [
                 Readiness::Ready,
                 Readiness::Unreachable("refused"),
@@ -695,11 +702,14 @@ mod tests {
         let members = ClusterHealth::of(&status).members;
 
         assert_eq!(
-            Vec::from_iter(members.iter().map(|member| member.lag)),
+            members.iter().map(|member| member.lag).collect::<Vec<_>>(),
             [Some(0), Some(1_000), Some(1_001), None]
         );
         assert_eq!(
-            Vec::from_iter(members.iter().map(MemberHealth::excessive_lag)),
+            members
+                .iter()
+                .map(MemberHealth::excessive_lag)
+                .collect::<Vec<_>>(),
             [None, None, Some(1_001), None]
         );
     }

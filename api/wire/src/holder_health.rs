@@ -88,7 +88,10 @@ impl HolderHealth {
         };
         let can_sign =
             |node: &NodeStatus, it: &HolderStatus| it.open >= it.keys && is_working(node, it);
-        let signers = Vec::from_iter(names(reports, can_sign).into_iter().map(str::to_owned));
+        let signers: Vec<_> = names(reports, can_sign)
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
         let available = signers.len().min(holders);
         let working = reports.iter().filter_map(|node| {
             node.description

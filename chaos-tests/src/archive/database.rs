@@ -181,7 +181,9 @@ impl Database {
             matches!(exchange.status(), Some(200 | 412)) && exchange.message.content.is_slashable()
         });
         let messages = decided.map(|exchange| &exchange.message);
-        let claims = BTreeSet::from_iter(messages.map(|it| (it.validator, it.content, it.root)));
+        let claims: BTreeSet<_> = messages
+            .map(|it| (it.validator, it.content, it.root))
+            .collect();
 
         let deadline = Instant::now() + EXPORT_MAX;
         loop {

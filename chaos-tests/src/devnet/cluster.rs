@@ -49,7 +49,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub fn new(options: &Options, dir: &Path) -> Self {
-        let clients = Vec::from_iter(options.roles().iter().copied().map(Role::name));
+        let clients: Vec<_> = options.roles().iter().copied().map(Role::name).collect();
         let size = if options.uses_threshold { 4 } else { 3 };
         Self {
             dir: dir.to_owned(),

@@ -203,7 +203,10 @@ impl Route {
             let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
             let url = format!("{}{path}", self.node_url);
             let header = |name| head.headers.get(&name).cloned().map(|value| (name, value));
-            let headers = Vec::from_iter([ACCEPT, CONTENT_TYPE].into_iter().filter_map(header));
+            let headers: Vec<_> = [ACCEPT, CONTENT_TYPE]
+                .into_iter()
+                .filter_map(header)
+                .collect();
             let answer = self
                 .client
                 .request(head.method.clone(), &url, &headers, body, DEADLINE)

@@ -218,11 +218,11 @@ impl Observations {
     }
 
     pub fn violations(&self) -> Vec<Violation> {
-        let mut violations = Vec::from_iter(
-            self.failure
-                .iter()
-                .map(|reason| Violation::new(RECOVERS, reason, Vec::new())),
-        );
+        let mut violations: Vec<_> = self
+            .failure
+            .iter()
+            .map(|reason| Violation::new(RECOVERS, reason, Vec::new()))
+            .collect();
         violations.extend(self.unserved_requests());
         violations.extend(self.missed_duties());
         violations.extend(self.duties_lost_to_the_standby());

@@ -76,7 +76,7 @@ impl Report {
     }
 
     fn by_node(&self, value: fn(&Sample) -> f64) -> Vec<Series> {
-        let nodes = BTreeSet::from_iter(self.resources.iter().map(|sample| sample.node));
+        let nodes: BTreeSet<_> = self.resources.iter().map(|sample| sample.node).collect();
         nodes
             .into_iter()
             .map(|node| {

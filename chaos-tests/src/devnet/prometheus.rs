@@ -70,12 +70,14 @@ impl Prometheus {
         roles: &[Role],
     ) -> Result<Self, Error> {
         let interval = format!("{}s", calendar.chain.slot.as_secs());
-        let nodes = Vec::from_iter(
-            nodes
-                .iter()
-                .map(|node| format!("{}:9002", network::address(*node))),
-        );
-        let sidecars = Vec::from_iter(roles.iter().map(|role| role.sidecar_metrics_address()));
+        let nodes: Vec<_> = nodes
+            .iter()
+            .map(|node| format!("{}:9002", network::address(*node)))
+            .collect();
+        let sidecars: Vec<_> = roles
+            .iter()
+            .map(|role| role.sidecar_metrics_address())
+            .collect();
         let config = json!({
             "global": {"scrape_interval": interval, "evaluation_interval": interval},
             "rule_files": [RULES],
@@ -110,7 +112,9 @@ impl Prometheus {
         }
 
         let groups = self.get("rules").await?;
-        let rules = Vec::from_iter(list(&groups["groups"]).flat_map(|group| list(&group["rules"])));
+        let rules: Vec<_> = list(&groups["groups"])
+            .flat_map(|group| list(&group["rules"]))
+            .collect();
         if let Some(rule) = rules.iter().find(|rule| rule["health"] != "ok") {
             return Err(Error::Failed(format!(
                 "the health of rule {} is {}: {}",
@@ -214,7 +218,7 @@ mod tests {
         let alerts = read_alerts(&series, 1000).unwrap();
 
         assert_eq!(
-            Vec::from_iter(alerts.iter().map(Alert::to_string)),
+            alerts.iter().map(Alert::to_string).collect::<Vec<_>>(),
             [
                 "A (critical) from -10 s after genesis, job=j",
                 "A (critical) from 100 s after genesis, job=j"

@@ -157,7 +157,7 @@ impl Site {
 
     /// Starts Prometheus, and waits until it would notice trouble.
     pub async fn monitor(&self) -> Result<Prometheus, Error> {
-        let roles = Vec::from_iter(self.clients().map(|client| client.role));
+        let roles: Vec<_> = self.clients().map(|client| client.role).collect();
         let prometheus =
             Prometheus::start(&self.dir, self.calendar, &self.cluster.nodes(), &roles)?;
 
@@ -178,8 +178,10 @@ impl Site {
 
     /// The requests of all clients, in the order of sending.
     pub fn exchanges(&self) -> Vec<Exchange> {
-        let mut exchanges =
-            Vec::from_iter(self.clients().flat_map(|client| client.tap.exchanges()));
+        let mut exchanges: Vec<_> = self
+            .clients()
+            .flat_map(|client| client.tap.exchanges())
+            .collect();
         exchanges.sort_by_key(|exchange| exchange.sent_at);
         exchanges
     }
@@ -221,10 +223,13 @@ impl Site {
             return false;
         }
 
-        let urls = BTreeSet::from_iter(self.clients().map(|client| client.beacon.url.as_str()));
+        let urls: BTreeSet<_> = self
+            .clients()
+            .map(|client| client.beacon.url.as_str())
+            .collect();
         let resume = format!(
             "cluster resume --beacon-url {}",
-            Vec::from_iter(urls).join(",")
+            urls.into_iter().collect::<Vec<_>>().join(",")
         );
         let outcome = self.cluster.operate(&resume).await;
         progress(

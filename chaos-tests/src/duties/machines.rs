@@ -39,7 +39,9 @@ pub(super) struct Machines {
 impl Machines {
     pub async fn new(home: &Path, options: &Options) -> io::Result<Self> {
         compile_library(home).await?;
-        let dirs = Vec::from_iter(HOSTS.map(|id| (id, home.join(format!("machine{id}")))));
+        let dirs: Vec<_> = HOSTS
+            .map(|id| (id, home.join(format!("machine{id}"))))
+            .collect();
 
         let (mut hosts, mut disks) = (Vec::new(), Vec::new());
         for (id, dir) in &dirs {
@@ -168,7 +170,7 @@ mod tests {
         let round_trip =
             |from, to| (links[&(from, to)].delay + links[&(to, from)].delay).as_millis();
         assert_eq!(
-            Vec::from_iter(HOSTS.map(|id| round_trip(CLIENTS, id))),
+            HOSTS.map(|id| round_trip(CLIENTS, id)).collect::<Vec<_>>(),
             [0, 15, 150, 80]
         );
         assert_eq!(round_trip(2, 3), 80);

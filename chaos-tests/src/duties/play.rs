@@ -67,7 +67,11 @@ async fn row(
     event: Event,
     victim: Option<Victim>,
 ) -> Result<Row, Error> {
-    let mut cells = Vec::from_iter(site.clients.iter().map(|client| Cell::new(client.route)));
+    let mut cells: Vec<_> = site
+        .clients
+        .iter()
+        .map(|client| Cell::new(client.route))
+        .collect();
     let mut successions = Vec::new();
     let fault_at = if options.payloads {
         PAYLOAD_FAULT_AT

@@ -94,7 +94,10 @@ impl Cell {
     /// A client cannot see where its requests go, but a balancer that spreads them sends one node
     /// less than half.
     pub fn count_losses(&mut self, outcomes: &[Outcome], may_lose_one_node: bool) {
-        let reasons = Vec::from_iter(outcomes.iter().filter_map(|outcome| outcome.as_ref().err()));
+        let reasons: Vec<_> = outcomes
+            .iter()
+            .filter_map(|outcome| outcome.as_ref().err())
+            .collect();
         let (lost, duties) = (reasons.len(), outcomes.len());
         self.duties += duties;
         self.lost += lost;
@@ -176,13 +179,16 @@ impl fmt::Display for Report {
         writeln!(out, "The longest wait in seconds, and the lost duties:\n")?;
         let lines = self.rows.iter().filter(|row| row.keys == self.rows[0].keys);
         for (number, label) in lines.map(Row::label).enumerate() {
-            let cells = Vec::from_iter(self.cells().filter(|(row, _)| row.label() == label));
+            let cells: Vec<_> = self
+                .cells()
+                .filter(|(row, _)| row.label() == label)
+                .collect();
             if number == 0 {
-                let columns = Vec::from_iter(cells.iter().map(|(row, cell)| row.column(cell)));
+                let columns: Vec<_> = cells.iter().map(|(row, cell)| row.column(cell)).collect();
                 writeln!(out, "| event | {} |", columns.join(" | "))?;
                 writeln!(out, "|---|{}", "---:|".repeat(columns.len()))?;
             }
-            let texts = Vec::from_iter(cells.iter().map(|(_, cell)| cell.to_string()));
+            let texts: Vec<_> = cells.iter().map(|(_, cell)| cell.to_string()).collect();
             writeln!(out, "| {label} | {} |", texts.join(" | "))?;
         }
 

@@ -66,7 +66,11 @@ impl<'m> Site<'m> {
             Keys::Shares => Setup::new(4, options.validators).with_shares(),
         };
         // This is the nodes' default wait, which a fleet would lengthen.
-        let lease = String::from_iter(options.lease.map(|ms| format!(", lease: {ms}ms")));
+        let lease: String = options
+            .lease
+            .map(|ms| format!(", lease: {ms}ms"))
+            .into_iter()
+            .collect();
         let mut settings = format!("raft: {{leader-wait: 2s{lease}}}\n");
         let mut database = None;
         if options.soak.is_some() {
@@ -117,7 +121,9 @@ impl<'m> Site<'m> {
 
     fn connect(&mut self, route: Route, has_payloads: bool) -> Result<Client, Error> {
         let nodes = self.fleet.founders().into_iter();
-        let nodes = Vec::from_iter(nodes.map(|id| self.fleet.node_config(id).api_url()));
+        let nodes: Vec<_> = nodes
+            .map(|id| self.fleet.node_config(id).api_url())
+            .collect();
         let url = match route {
             Route::Sidecar => self.add_sidecar(nodes.join(",")),
             Route::Both => self.add_sidecar(BALANCER.to_owned()),

@@ -63,7 +63,7 @@ pub(super) fn file(timing: Timing) -> String {
     format!(
         "CONFIG_NAME: chaos\nSLOT_DURATION_MS: {slot_ms}\n\
          SLOTS_PER_EPOCH: {slots_per_epoch}\nGENESIS_FORK_VERSION: 0x000000f1\n{}",
-        String::from_iter(forks)
+        forks.into_iter().collect::<String>()
     )
 }
 

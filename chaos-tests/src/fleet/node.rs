@@ -78,7 +78,7 @@ impl Node {
         let begin = usize::try_from(output.metadata()?.len()).unwrap_or(usize::MAX);
 
         let launcher = config.launcher.iter().map(Path::new);
-        let words = Vec::from_iter(launcher.chain([binary]));
+        let words: Vec<_> = launcher.chain([binary]).collect();
         let mut command = async_command(words[0]);
         command
             .args(&words[1..])

@@ -59,7 +59,7 @@ pub(crate) fn only_child(pid: u32) -> Option<u32> {
     let children = threads
         .flatten()
         .flat_map(|thread| std::fs::read_to_string(thread.path().join("children")));
-    String::from_iter(children).trim().parse().ok()
+    children.into_iter().collect::<String>().trim().parse().ok()
 }
 
 #[cfg(test)]

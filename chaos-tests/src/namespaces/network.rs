@@ -262,9 +262,10 @@ mod tests {
         let ms = Duration::from_millis;
         let rate = Some(1_000);
         let mut wire = Wire::default();
-        let arrivals =
-            Vec::from_iter((0..100).filter_map(|_| wire.send(rate, 1_250, ms(0), ms(40))));
-        assert_eq!(arrivals, Vec::from_iter((5..26).map(|it| ms(10 * it))));
+        let arrivals: Vec<_> = (0..100)
+            .filter_map(|_| wire.send(rate, 1_250, ms(0), ms(40)))
+            .collect();
+        assert_eq!(arrivals, (5..26).map(|it| ms(10 * it)).collect::<Vec<_>>());
         assert_eq!(wire.send(rate, 1_250, ms(1_000), ms(40)), Some(ms(1_050)));
     }
 

@@ -20,11 +20,10 @@ pub(crate) async fn run(command: &mut Command) -> io::Result<String> {
 
     if !output.status.success() {
         let command = command.as_std();
-        let words = Vec::from_iter(
-            once(command.get_program())
-                .chain(command.get_args())
-                .map(OsStr::to_string_lossy),
-        );
+        let words: Vec<_> = once(command.get_program())
+            .chain(command.get_args())
+            .map(OsStr::to_string_lossy)
+            .collect();
         let stderr = String::from_utf8_lossy(&output.stderr);
         return Err(io::Error::other(format!(
             "`{}`: {}: {}",

@@ -18,7 +18,7 @@ pub(super) async fn write(
     options: &Options,
     machines: RangeInclusive<u64>,
 ) -> io::Result<()> {
-    let hosts = Vec::from_iter(machines.map(address));
+    let hosts: Vec<_> = machines.map(address).collect();
     let (founders, spares) = hosts.split_at(options.nodes as usize);
 
     // Some faults apply the first policy.

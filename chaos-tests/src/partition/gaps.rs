@@ -90,7 +90,7 @@ impl Site {
     async fn whole_cluster(&mut self) -> Result<Vec<u64>, Error> {
         self.heal().await?;
         self.repair().await?;
-        Ok(Vec::from_iter(self.members()))
+        Ok(self.members().into_iter().collect::<Vec<_>>())
     }
 }
 

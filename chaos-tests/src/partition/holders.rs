@@ -13,9 +13,10 @@ impl Site {
     /// `None` with whole keys.
     pub fn holders(&self) -> Option<Holders> {
         self.uses_threshold.then(|| Holders {
-            with_shares: Nodes::from_iter(
-                self.members_that(|machine| machine.has_shares && !machine.is_ruined),
-            ),
+            with_shares: self
+                .members_that(|machine| machine.has_shares && !machine.is_ruined)
+                .into_iter()
+                .collect::<Nodes>(),
             // The operator imports only into a cluster of the full size.
             needed: (2 * self.size as usize).div_ceil(3),
             killed: self.killed_keyholders.clone(),
@@ -26,7 +27,7 @@ impl Site {
     /// operator override a command's refusal.
     pub fn lacks_shares_without(&self, leaving: Option<u64>) -> bool {
         self.holders().is_some_and(|holders| {
-            (&holders.with_shares - &Nodes::from_iter(leaving)).len() < holders.needed
+            (&holders.with_shares - &leaving.into_iter().collect::<Nodes>()).len() < holders.needed
         })
     }
 
@@ -49,7 +50,7 @@ impl Site {
         }
         self.step(line);
 
-        let members = Vec::from_iter(self.members());
+        let members: Vec<_> = self.members().into_iter().collect();
         self.list_holders(&members)?;
         self.import(&members, line).await?;
         self.floor_until = self.now() + MARGIN;
@@ -59,7 +60,7 @@ impl Site {
 
     pub fn list_holders(&self, numbers: &[u64]) -> io::Result<()> {
         let entry = |number: &u64| json!({"name": format!("node{number}-api"), "url": self.machine(*number).url()});
-        let list = json!({"holders": Vec::from_iter(numbers.iter().map(entry))});
+        let list = json!({"holders": numbers.iter().map(entry).collect::<Vec<_>>()});
         let file = self.operator.cluster_dir().join("admin/holders.json");
         std::fs::write(file, list.to_string())
     }

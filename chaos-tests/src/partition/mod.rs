@@ -196,7 +196,7 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     let stalls = host_load.stalls(recorder.history().clock());
     let seen = watch.stop().await;
     let whole = Evidence::new(
-        Vec::from_iter(site.members()),
+        site.members().into_iter().collect::<Vec<_>>(),
         recorder.history(),
         seen.exports,
         seen.statuses,
@@ -289,7 +289,7 @@ async fn play(
         .await;
 
         let name = played.to_string();
-        let nodes = Vec::from_iter(site.victims.clone());
+        let nodes: Vec<_> = site.victims.clone().into_iter().collect();
         let now = site.now();
         faults.push(Fault {
             name,
@@ -320,7 +320,7 @@ async fn final_probe(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<()
     if let Some(export) = watch.newest_export().await {
         probe::run(
             &site.recorder,
-            &Vec::from_iter(site.members()),
+            &site.members().into_iter().collect::<Vec<_>>(),
             chain,
             &export,
         )

@@ -192,7 +192,10 @@ impl Site {
             self.victim(old).erase().await?;
         }
         self.voters = vec![after.clone()];
-        self.step(format!("the voters are {:?}", Vec::from_iter(after)));
+        self.step(format!(
+            "the voters are {:?}",
+            after.into_iter().collect::<Vec<_>>()
+        ));
         Ok(())
     }
 

@@ -74,7 +74,7 @@ impl Conditions {
                 .filter(|holder| self.can_reach(*node, **holder));
             reached.count() >= holders.needed
         };
-        let available = &holders.with_shares & &Nodes::from_iter(quorum.nodes.clone());
+        let available = &holders.with_shares & &quorum.nodes.clone().into_iter().collect::<Nodes>();
         quorum.nodes.retain(|node| reaches_enough(node, &available));
 
         let settled = &(&available - &self.starting) - &holders.killed;

@@ -398,7 +398,7 @@ impl fmt::Display for Report {
             self.seconds
         )?;
 
-        let mut failures = Vec::from_iter(&self.failures);
+        let mut failures: Vec<_> = self.failures.iter().collect();
         failures.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
         for (reason, count) in failures.into_iter().take(REASONS_MAX) {
             writeln!(f, "  {count} x {reason}")?;

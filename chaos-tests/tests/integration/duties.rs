@@ -34,7 +34,11 @@ async fn a_frozen_leader_costs_duties_only_without_the_sidecar() {
         .iter()
         .filter(|cell| cell["lost"] != 0)
         .map(|cell| &cell["route"]);
-    assert_eq!(Vec::from_iter(losers), ["haproxy"], "{rows:?}");
+    assert_eq!(
+        losers.into_iter().collect::<Vec<_>>(),
+        ["haproxy"],
+        "{rows:?}"
+    );
 }
 
 #[tokio::test]
@@ -46,7 +50,11 @@ async fn across_sites_neither_a_refusing_node_nor_a_restart_of_the_sidecar_costs
         .iter()
         .map(|row| &row["cells"][0])
         .map(|it| [&it["duties"], &it["lost"]]);
-    assert_eq!(Vec::from_iter(counts), [[10, 0], [15, 0]], "{rows:?}");
+    assert_eq!(
+        counts.into_iter().collect::<Vec<_>>(),
+        [[10, 0], [15, 0]],
+        "{rows:?}"
+    );
 }
 
 /// With this lease, a slow write counts as stalled, but no follower misses its leader.

@@ -208,8 +208,11 @@ impl Head {
         let entries = self.node.validators::<Entry>(keys).await?;
         let risk = "the chain takes no exit while a partial withdrawal is pending";
         let withdrawals = self.queue::<Withdrawal>(WITHDRAWALS, risk).await;
-        let withdrawing =
-            BTreeSet::from_iter(withdrawals.iter().flatten().map(|it| it.validator_index));
+        let withdrawing: BTreeSet<_> = withdrawals
+            .iter()
+            .flatten()
+            .map(|it| it.validator_index)
+            .collect();
         let risk = "a pending consolidation changes whose stake leaves";
         let consolidations = self.queue::<Consolidation>(CONSOLIDATIONS, risk).await;
 

@@ -164,7 +164,9 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
 /// A line of its own, because scripts count the columns of the tables.
 fn describe_hosts(status: &Status) -> String {
     let hosts = status.hosts().into_iter();
-    let hosts = Vec::from_iter(hosts.map(|(id, [_, host])| format!("node {id} on {host}")));
+    let hosts: Vec<_> = hosts
+        .map(|(id, [_, host])| format!("node {id} on {host}"))
+        .collect();
     overview::join_escaped(&[format!("hosts: {}", hosts.join(", "))])
 }
 
@@ -174,7 +176,12 @@ pub(crate) fn render_wide(status: &Status) -> String {
 }
 
 fn render_once(status: &Status, layout: Layout, now: i64) -> String {
-    let mut parts = Vec::from_iter(status.overview.as_ref().map(overview::render_verdict));
+    let mut parts: Vec<_> = status
+        .overview
+        .as_ref()
+        .map(overview::render_verdict)
+        .into_iter()
+        .collect();
     parts.push(render_tables(status, layout, now));
     layout.fit("", parts.join("\n\n"))
 }
@@ -311,7 +318,11 @@ fn problem_lines(member: &MemberHealth<'_>) -> Vec<String> {
 }
 
 fn warning_lines(health: &ClusterHealth<'_>) -> Vec<String> {
-    let mut lines = Vec::from_iter(health.floor_alert.map(|alert| format!("critical: {alert}")));
+    let mut lines: Vec<_> = health
+        .floor_alert
+        .map(|alert| format!("critical: {alert}"))
+        .into_iter()
+        .collect();
     let findings = (health.other_signer_finding().into_iter())
         .chain(health.hold_findings())
         .chain(health.beacon_findings());
@@ -352,7 +363,12 @@ fn warning_lines(health: &ClusterHealth<'_>) -> Vec<String> {
     }
 
     if health.versions.len() > 1 {
-        let versions = Vec::from_iter(health.versions.iter().copied()).join(", ");
+        let versions = health
+            .versions
+            .iter()
+            .copied()
+            .collect::<Vec<_>>()
+            .join(", ");
         lines.push(format!(
             "warning: the versions differ ({versions}): finish the upgrade"
         ));

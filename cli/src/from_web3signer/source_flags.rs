@@ -31,7 +31,10 @@ pub(super) fn source_flags(settings: &Settings) -> String {
             == Some("true")
     };
 
-    let mut flags = Vec::from_iter(is_enabled("aws-secrets").then(|| "--aws-secrets".to_owned()));
+    let mut flags: Vec<_> = is_enabled("aws-secrets")
+        .then(|| "--aws-secrets".to_owned())
+        .into_iter()
+        .collect();
     for (name, flag) in FLAGS {
         let path = format!("keys.source.{name}");
         if settings.is_set(&path)

@@ -103,7 +103,7 @@ fn print_report(report: &DutyReport) {
         .events
         .iter()
         .map(|event| format!("{}  {}", format_with_millis(event.time_ms), event.text));
-    print_list("What happened", &Vec::from_iter(events));
+    print_list("What happened", &events.into_iter().collect::<Vec<_>>());
     print_list("What the cluster cannot know", &report.unknown);
 }
 

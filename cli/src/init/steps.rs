@@ -525,7 +525,7 @@ impl Steps<'_> {
     }
 
     pub fn print_threshold_admins(&self) {
-        let names = Vec::from_iter(self.plan.threshold_admins().into_iter().cloned());
+        let names: Vec<_> = self.plan.threshold_admins().into_iter().cloned().collect();
         output::line(&format!(
             "\nWho may import and delete threshold keys does not follow the policy. The hosts learn the new list ({})\n\
              only when you hand out the folders and restart the nodes.",

@@ -38,7 +38,9 @@ impl Terminal<'_> {
 impl Operator for Terminal<'_> {
     async fn approves(&mut self, plan: &Plan<'_>) -> bool {
         let steps = (1..).zip(&plan.steps);
-        let mut lines = Vec::from_iter(steps.map(|(number, step)| format!("{number:>4}. {step}")));
+        let mut lines: Vec<_> = steps
+            .map(|(number, step)| format!("{number:>4}. {step}"))
+            .collect();
         lines.extend(section("The sources:", &self.sources(plan)));
         lines.extend(section(
             if self.job.goes_back {
@@ -46,7 +48,11 @@ impl Operator for Terminal<'_> {
             } else {
                 "Left out as deleted (--deleted):"
             },
-            &Vec::from_iter(plan.deleted.iter().map(ToString::to_string)),
+            &plan
+                .deleted
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>(),
         ));
         let mut warnings = self.describe(&plan.left);
         warnings.extend(plan.warnings.iter().map(describe_warning));
@@ -126,11 +132,10 @@ impl Terminal<'_> {
         };
 
         let with_commands = |text: &str, commands: &[String]| {
-            Vec::from_iter(
-                [text.to_owned()]
-                    .into_iter()
-                    .chain(commands.iter().map(|it| format!("  {it}"))),
-            )
+            [text.to_owned()]
+                .into_iter()
+                .chain(commands.iter().map(|it| format!("  {it}")))
+                .collect::<Vec<_>>()
         };
         let lines = match &end {
             End::Restored => section("Done. For you to do:", &reminders(self.job, directory)),
@@ -182,7 +187,7 @@ impl Terminal<'_> {
             return Vec::new();
         };
         let remembered = &self.job.record.flags;
-        let mut sources = Vec::from_iter(content.reports.iter().map(|it| it.name.clone()));
+        let mut sources: Vec<_> = content.reports.iter().map(|it| it.name.clone()).collect();
         sources.extend(
             remembered
                 .interchanges

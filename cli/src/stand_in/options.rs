@@ -211,7 +211,9 @@ impl Options {
 
 /// The variables of this process, but for the stand-in's own, which are no settings.
 fn environment() -> Vec<(String, String)> {
-    Vec::from_iter(config::environment().filter(|(name, _)| !name.starts_with(SWITCH)))
+    config::environment()
+        .filter(|(name, _)| !name.starts_with(SWITCH))
+        .collect::<Vec<_>>()
 }
 
 fn keys_set(settings: &Settings, prefix: &str) -> impl Iterator<Item = &'static Key> {

@@ -115,7 +115,11 @@ fn the_reference_of_the_doctor_is_current() {
             check.id,
             check.group.title(),
             check.title,
-            Vec::from_iter([check.problem].into_iter().chain(check.failure)).join(". ")
+            [check.problem]
+                .into_iter()
+                .chain(check.failure)
+                .collect::<Vec<_>>()
+                .join(". ")
         )
         .unwrap();
     }

@@ -476,7 +476,7 @@ fn threshold_keys_are_compared_with_whole_keys_in_keyholders() {
     let dir = tempfile::tempdir().unwrap();
     let flags =
         "--threshold --compare-sidecar --validators 32 --slots 2 --connections 2 --kills 1 --json";
-    let result = bench(dir.path(), &Vec::from_iter(flags.split(' ')))
+    let result = bench(dir.path(), &flags.split(' ').collect::<Vec<_>>())
         .output()
         .unwrap();
     assert!(result.status.success(), "{result:?}");

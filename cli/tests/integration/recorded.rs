@@ -136,12 +136,14 @@ async fn replay_on_hoodi(
 
     let caller = Caller::start(&["--network=hoodi", "--validators=384"]);
     let headers = [("content-type", "application/json")].iter().chain(headers);
-    let headers = Vec::from_iter(headers.map(|(name, value)| {
-        (
-            HeaderName::from_static(name),
-            HeaderValue::from_static(value),
-        )
-    }));
+    let headers: Vec<_> = headers
+        .map(|(name, value)| {
+            (
+                HeaderName::from_static(name),
+                HeaderValue::from_static(value),
+            )
+        })
+        .collect();
     for raw in recording.lines() {
         // Cut out rather than parsed, to keep the client's order of fields.
         let (_, rest) = raw.split_once(r#""body":"#).unwrap();

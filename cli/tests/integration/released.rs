@@ -142,7 +142,11 @@ async fn opens_whole(dir: &Path, metrics: &str) {
         key: cluster.client_key.clone(),
         ca: cluster.ca.clone(),
     };
-    let urls = Vec::from_iter(cluster.nodes.iter().map(|node| node.metrics_url.as_str()));
+    let urls: Vec<_> = cluster
+        .nodes
+        .iter()
+        .map(|node| node.metrics_url.as_str())
+        .collect();
     metrics_are_shown(&identity, &urls, metrics).await;
 
     dev.signal(rustix::process::Signal::TERM);

@@ -145,9 +145,12 @@ fn vote(chain: &Chain, key: PublicKey, source: u64, target: u64) -> Duty {
 #[test]
 #[ignore = "slow"]
 fn the_drill_of_the_document() {
-    let printed = Drill::new().run(&String::from_iter(
-        manual::steps("drill").into_iter().map(manual::block),
-    ));
+    let printed = Drill::new().run(
+        &manual::steps("drill")
+            .into_iter()
+            .map(manual::block)
+            .collect::<String>(),
+    );
     for expected in [
         "the disk of node 3",
         "1 keys were re-encrypted",

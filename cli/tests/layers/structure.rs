@@ -151,7 +151,10 @@ fn a_cycle_is_found_through_every_form_of_import() {
         })
         .into();
 
-    assert_eq!(Vec::from_iter(cycles(&sources)), [["c::a", "c::b", "c::d"]]);
+    assert_eq!(
+        cycles(&sources).into_iter().collect::<Vec<_>>(),
+        [["c::a", "c::b", "c::d"]]
+    );
 }
 
 #[test]
@@ -326,7 +329,7 @@ fn commands_that_decide_about_keys_see_only_what_the_hosts_say_together() {
     };
     let sources = sources();
     for name in DECIDING {
-        let module = Vec::from_iter(name.split("::").map(str::to_owned));
+        let module: Vec<_> = name.split("::").map(str::to_owned).collect();
         assert!(sources.contains_key(&module), "{name} has moved");
     }
 
@@ -335,7 +338,7 @@ fn commands_that_decide_about_keys_see_only_what_the_hosts_say_together() {
         .filter(|(module, code)| is_deciding(module) && asks_one_node(code))
         .map(|(module, _)| module.join("::"));
     assert_eq!(
-        Vec::from_iter(asking),
+        asking.into_iter().collect::<Vec<_>>(),
         ASKING_ONE_NODE,
         "ask through consigner_client::cross_check"
     );

@@ -158,7 +158,7 @@ impl BeaconNode {
             return text.to_owned();
         }
 
-        let mut tokens = Vec::from_iter(self.prefix.split('/'));
+        let mut tokens: Vec<_> = self.prefix.split('/').collect();
         tokens.retain(|part| part.len() >= TOKEN_BYTES_MIN);
         // One part may contain another.
         tokens.sort_by_key(|token| Reverse(token.len()));
@@ -291,7 +291,11 @@ impl BeaconNode {
             // Not every beacon node, nor every proxy, serves this call by POST.
             for chunk in chunk.chunks(GET_KEYS_MAX) {
                 // Some take a list with commas for one unknown key, and answer that they have none.
-                let ids = Vec::from_iter(chunk.iter().map(ToString::to_string)).join("&id=");
+                let ids = chunk
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join("&id=");
                 let path = format!("{VALIDATORS}?id={ids}");
                 let response = self.send(&path, None).await?;
                 entries.extend(self.parse::<Vec<_>>(VALIDATORS, &response)?);

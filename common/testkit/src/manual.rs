@@ -37,7 +37,7 @@ pub fn block(name: &str) -> &'static str {
 pub fn steps(job: &str) -> Vec<&'static str> {
     let prefix = format!("{job}: ");
     let names = BLOCKS.iter().map(|(name, _)| name.as_str());
-    let steps = Vec::from_iter(names.filter(|name| name.starts_with(&prefix)));
+    let steps: Vec<_> = names.filter(|name| name.starts_with(&prefix)).collect();
     assert!(!steps.is_empty(), "the manual has no block for {job:?}");
     steps
 }

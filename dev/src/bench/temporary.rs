@@ -174,7 +174,7 @@ impl Temporary {
     }
 
     fn init_command(&self, layout: &Layout, plan: &Plan, genesis_time: u64) -> Command {
-        let hosts = Vec::from_iter((1..=plan.nodes).map(|id| plan.api_addr(id)));
+        let hosts: Vec<_> = (1..=plan.nodes).map(|id| plan.api_addr(id)).collect();
         let mut init = command(&self.program, "init");
         init.arg("--to").arg(&layout.dir);
         init.args(["--host", &hosts.join(","), "--network", &plan.network]);
@@ -211,8 +211,10 @@ impl Temporary {
     async fn import_keys(&self, admin: &ClusterClient) -> Result<()> {
         for first in (0..self.validators).step_by(KEYS_PER_IMPORT) {
             let numbers = (first..self.validators).take(KEYS_PER_IMPORT);
-            let secrets = Vec::from_iter(numbers.map(|number| interop_secret(number as u64)));
-            let secrets = Vec::from_iter(&secrets);
+            let secrets: Vec<_> = numbers
+                .map(|number| interop_secret(number as u64))
+                .collect();
+            let secrets: Vec<_> = secrets.iter().collect();
 
             // An election fails single keys too, and not only the whole call.
             let import = || async {

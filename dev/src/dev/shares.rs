@@ -78,7 +78,7 @@ pub fn check_imported(statuses: &[KeyStatus]) -> Result<()> {
 }
 
 fn derive_keys(validators: u64, raw_keys: Option<&Path>) -> Result<BTreeMap<PublicKey, SecretKey>> {
-    let mut secrets = Vec::from_iter((0..validators).map(interop_secret));
+    let mut secrets: Vec<_> = (0..validators).map(interop_secret).collect();
     if let Some(file) = raw_keys {
         secrets.extend(raw_secrets(file, LoosePermissions::Warn)?);
     }
@@ -93,7 +93,7 @@ async fn deal_missing(
     admin: &ClusterClient,
     secrets: &BTreeMap<PublicKey, SecretKey>,
 ) -> std::result::Result<Vec<KeyStatus>, CallError> {
-    let named = Vec::from_iter(secrets.keys().copied());
+    let named: Vec<_> = secrets.keys().copied().collect();
     let view = View::take(admin, &named).await?;
     let nodes = view.hosts().len();
     view.require_holders(nodes)?;
@@ -103,7 +103,7 @@ async fn deal_missing(
         let is_complete = key.is_dealt() && key.custody().is_logged();
         !is_complete && !key.may_have_left()
     });
-    let missing = Vec::from_iter(missing.iter().filter_map(|key| secrets.get(key)));
+    let missing: Vec<_> = missing.iter().filter_map(|key| secrets.get(key)).collect();
     if missing.is_empty() {
         return Ok(Vec::new());
     }

@@ -128,7 +128,7 @@ fn threshold_keys_take_three_to_seven_nodes_and_stay_with_the_directory() {
     let admin = resumed.layout.deployment(&resumed.plan).admin().unwrap();
     let holders = admin.holders().unwrap().unwrap();
     assert_eq!(
-        Vec::from_iter(holders.names()),
+        holders.names().collect::<Vec<_>>(),
         ["node1", "node2", "node3", "node4"]
     );
 }

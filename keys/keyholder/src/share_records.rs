@@ -102,8 +102,8 @@ impl ShareRecords {
         }
 
         for (id, parts) in key_parts {
-            let slots = Vec::from_iter(parts.values().map(|(slot, _)| *slot));
-            let bytes = Vec::from_iter(parts.into_values().flat_map(|(_, bytes)| bytes));
+            let slots: Vec<_> = parts.values().map(|(slot, _)| *slot).collect();
+            let bytes: Vec<_> = parts.into_values().flat_map(|(_, bytes)| bytes).collect();
             match codec::decode(&bytes) {
                 Ok(key) => drop(loaded.own_keys.insert(id, (slots, key))),
                 // A crash came while the key was written or erased.
@@ -243,7 +243,7 @@ impl ShareRecords {
         }
 
         if self.own_keys.len() > 1 {
-            let mut used = BTreeSet::from_iter(key_in_use);
+            let mut used: BTreeSet<_> = key_in_use.into_iter().collect();
             used.extend(self.shares.values().map(|(_, sealed)| sealed.data_key));
             for (_, (slots, _)) in self.own_keys.extract_if(.., |id, _| !used.contains(id)) {
                 slots.into_iter().for_each(|slot| file.erase(slot));

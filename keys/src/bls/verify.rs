@@ -119,7 +119,10 @@ fn sum_in_group(terms: &[(blst_p2_affine, u64)]) -> Option<blst_p2_affine> {
     let mut sum = blst_p2::default();
     for place in (0..DIGITS).rev() {
         let digit = |weight: u64| (weight >> (place * DIGIT_BITS)) % (1 << DIGIT_BITS);
-        let digits = Vec::from_iter(terms.iter().map(|(point, weight)| (*point, digit(*weight))));
+        let digits: Vec<_> = terms
+            .iter()
+            .map(|(point, weight)| (*point, digit(*weight)))
+            .collect();
         let part = sum_of_signatures(&digits, DIGIT_BITS);
         if !is_in_group(&part) {
             return None;
@@ -149,7 +152,10 @@ fn to_affine(point: &blst_p2) -> blst_p2_affine {
 macro_rules! weighted_sum {
     ($name:ident, $affine:ty, $jacobian:ty, $scratch_bytes:ident, $multiply:ident, $to_affine:ident) => {
         fn $name(terms: &[($affine, u64)], bits: usize) -> $affine {
-            let points = Vec::from_iter(terms.iter().map(|(point, _)| ptr::from_ref(point)));
+            let points: Vec<_> = terms
+                .iter()
+                .map(|(point, _)| ptr::from_ref(point))
+                .collect();
             let mut weights = Vec::new();
             for (_, weight) in terms {
                 weights.extend_from_slice(&weight.to_le_bytes()[..bits.div_ceil(8)]);
@@ -228,10 +234,12 @@ pub mod tests {
     fn points_outside_the_group_are_found_although_they_cancel_in_the_whole_sum() {
         let [outsider, negative] = outsiders();
         for count in [1, 28, 29, 32, 64, 128] {
-            let mut terms = Vec::from_iter((1..=count).map(|number| {
-                let point = to_affine(&hash_to_curve(&Root([number; 32])).0);
-                (point, weight(u128::MAX / u128::from(number)))
-            }));
+            let mut terms: Vec<_> = (1..=count)
+                .map(|number| {
+                    let point = to_affine(&hash_to_curve(&Root([number; 32])).0);
+                    (point, weight(u128::MAX / u128::from(number)))
+                })
+                .collect();
             let sum = sum_of_signatures(&terms, WEIGHT_BITS);
             assert_eq!(sum_in_group(&terms), Some(sum), "{count}");
 

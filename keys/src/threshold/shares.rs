@@ -63,7 +63,7 @@ impl ShareSigner {
     /// Signs each root with its share, in order. Call it on a blocking thread.
     #[must_use]
     pub fn sign(&self, jobs: &[(Root, Share)]) -> Vec<PartialSignature> {
-        let mut by_root = Vec::from_iter(0..jobs.len());
+        let mut by_root: Vec<_> = (0..jobs.len()).collect();
         by_root.sort_by_key(|index| jobs[*index].0);
         let groups = by_root
             .chunk_by(|one, other| jobs[*one].0 == jobs[*other].0)
@@ -72,7 +72,7 @@ impl ShareSigner {
         let mut partials = vec![PartialSignature([0; 192]); jobs.len()];
         scrubbed(|| {
             for group in groups {
-                let secrets = Vec::from_iter(group.iter().map(|index| jobs[*index].1.secret()));
+                let secrets: Vec<_> = group.iter().map(|index| jobs[*index].1.secret()).collect();
                 let points = self.roots.multiply(&jobs[group[0]].0, &secrets);
                 for (index, point) in group.iter().zip(&points) {
                     partials[*index] = PartialSignature::of(point);

@@ -90,7 +90,7 @@ impl Tally {
         let partials = self
             .members(group)
             .map(|(_, it)| (it.share.position, &it.signature));
-        let combined = Combined::of(holders, &Vec::from_iter(partials))?;
+        let combined = Combined::of(holders, &partials.into_iter().collect::<Vec<_>>())?;
         Some((self.public_key, self.root, combined))
     }
 
@@ -134,7 +134,7 @@ pub fn combine_all(tallies: &mut [&mut Tally]) -> BTreeSet<u64> {
             return liars;
         }
 
-        let claims = Vec::from_iter(attempts.iter().filter_map(|(claim, ..)| *claim));
+        let claims: Vec<_> = attempts.iter().filter_map(|(claim, ..)| *claim).collect();
         let are_all_right = verify_all(&claims);
         for (claim, group, tally) in attempts {
             match claim.filter(|claim| are_all_right || verify_all(&[*claim])) {

@@ -18,7 +18,10 @@ const ROOT: Root = Root([7; 32]);
 fn partials(secret: &SecretKey, holders: u8, root: Root) -> Vec<Partial> {
     let signer = ShareSigner::default();
     let shares = split(secret, holders).unwrap();
-    let jobs = Vec::from_iter(shares.iter().map(|share| (root, signer.keep(share))));
+    let jobs: Vec<_> = shares
+        .iter()
+        .map(|share| (root, signer.keep(share)))
+        .collect();
 
     let partial = |(position, signature)| Partial {
         share: ShareId {
@@ -50,10 +53,10 @@ fn assert_every_subset_signs(secret: &SecretKey, root: Root, expected: Signature
             let is_member = |it: &&Partial| subset >> (it.share.position - 1) & 1 == 1;
             tally(secret, root, all.iter().filter(is_member).copied())
         };
-        let mut tallies = Vec::from_iter((0..1 << holders).map(of_subset));
+        let mut tallies: Vec<_> = (0..1 << holders).map(of_subset).collect();
 
         assert_eq!(
-            combine_all(&mut Vec::from_iter(&mut tallies)),
+            combine_all(&mut tallies.iter_mut().collect::<Vec<_>>()),
             BTreeSet::new()
         );
         for (subset, tally) in tallies.iter().enumerate() {
@@ -175,7 +178,7 @@ fn swapped_signatures_and_points_outside_the_group_do_not_pass() {
         let combined = Combined::of(3, &[(1, &all[0].signature), (2, &all[1].signature)]);
         (secret.public_key(), root, combined.unwrap())
     };
-    let mut claims = Vec::from_iter((0..70).map(claim));
+    let mut claims: Vec<_> = (0..70).map(claim).collect();
     assert!(verify_all(&claims));
 
     (claims[0].2, claims[1].2) = (claims[1].2, claims[0].2);

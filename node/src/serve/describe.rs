@@ -32,7 +32,7 @@ pub(super) fn describer(
             certificate: earliest_expiry(&peer_tls, &listener_tls),
             prefers_to_lead,
             beacon: Some(beacons.status()),
-            warnings: Vec::from_iter(own_refusal.warning()),
+            warnings: own_refusal.warning().into_iter().collect::<Vec<_>>(),
             ..keys
         }
     })

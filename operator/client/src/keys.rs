@@ -70,11 +70,10 @@ impl ImportTerms<'_> {
             (AS_ABSENT, self.doubts_listing),
             (SPLIT, self.splits_whole_keys),
         ];
-        let query = Vec::from_iter(
-            flags
-                .into_iter()
-                .filter_map(|(flag, is_set)| is_set.then_some(flag)),
-        );
+        let query: Vec<_> = flags
+            .into_iter()
+            .filter_map(|(flag, is_set)| is_set.then_some(flag))
+            .collect();
         if query.is_empty() {
             return path::KEYS_IMPORT.to_owned();
         }

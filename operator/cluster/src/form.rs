@@ -234,7 +234,7 @@ async fn check_existing_cluster(
             .filter_map(|endpoint| Some(format!("\n{}: {}", endpoint.url, endpoint.ids()?)));
         return Err(failed(format!(
             "the nodes belong to several clusters; keep only one:{}",
-            String::from_iter(lines)
+            lines.into_iter().collect::<String>()
         )));
     }
 

@@ -177,7 +177,7 @@ pub struct Generated {
 
 impl Generated {
     pub fn new(plan: &Plan, batch: &Batch) -> Result<Self> {
-        let mut checksums = Vec::from_iter(plan.checksums.clone());
+        let mut checksums: Vec<_> = plan.checksums.clone().into_iter().collect();
         if checksums.is_empty() {
             checksums = migrate::checksums(plan)?;
         }

@@ -202,7 +202,7 @@ impl<'a> Directory<'a> {
             .flat_map(|node| self.node_files(node))
             .flatten();
         let contents = contents.chain(of_nodes.map(|(_, file)| file.content));
-        checksum(String::from_iter(contents.map(checksum)))
+        checksum(contents.map(checksum).collect::<String>())
     }
 
     fn master_keys(&self) -> Result<Vec<MasterKey>> {
@@ -229,7 +229,7 @@ impl<'a> Directory<'a> {
 
     fn dismissed(&self) -> BTreeMap<u64, Option<String>> {
         let plan = &self.plan;
-        let mut dismissed = BTreeMap::from_iter(plan.removed.keys().map(|id| (*id, None)));
+        let mut dismissed: BTreeMap<_, _> = plan.removed.keys().map(|id| (*id, None)).collect();
         let replaced = plan.nodes.iter().flat_map(Node::predecessors);
         for node in replaced.chain(plan.removed.values().flatten()) {
             let folder = self.dir.join(node.name());
@@ -460,7 +460,7 @@ impl<'a> Directory<'a> {
 }
 
 fn describe_node(node: &Node) -> goal::Node {
-    let mut replaces = Vec::from_iter(node.predecessors().map(|it| it.id));
+    let mut replaces: Vec<_> = node.predecessors().map(|it| it.id).collect();
     replaces.reverse();
     goal::Node {
         id: node.id,

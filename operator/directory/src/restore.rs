@@ -142,7 +142,7 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host], warn: Warn<'_>) -> JobResult<()
 
 fn former_cluster(old: &Plan, dir: &Path) -> Result<FormerCluster> {
     let mut ids = vec![old.cluster_id.clone()];
-    let mut hosts = Vec::from_iter(old.nodes.iter().map(|node| node.host.clone()));
+    let mut hosts: Vec<_> = old.nodes.iter().map(|node| node.host.clone()).collect();
     hosts.extend(nodes_of_folders(dir)?.into_values().flatten());
     // An unfinished restore may not have stopped its own predecessors.
     if let Some(earlier) = &old.restores

@@ -31,7 +31,7 @@ pub struct Revisions(Vec<Revision>);
 
 impl Revision {
     pub fn parse(line: &str) -> Option<Self> {
-        let [cluster, number, id] = Vec::from_iter(line.split_whitespace())[..] else {
+        let [cluster, number, id] = line.split_whitespace().collect::<Vec<_>>()[..] else {
             return None;
         };
         let is_id = |it: &str| it.len() == ID_DIGITS && it.bytes().all(|c| c.is_ascii_hexdigit());

@@ -172,13 +172,12 @@ fn config_problems(file: &Path, document: Tree) -> Vec<Problem> {
 
     match config::resolve(&settings) {
         // `init` accepts no network without a clock.
-        Ok(loaded) => Vec::from_iter(
-            loaded
-                .config
-                .threshold_conflicts(true)
-                .into_iter()
-                .map(problem),
-        ),
+        Ok(loaded) => loaded
+            .config
+            .threshold_conflicts(true)
+            .into_iter()
+            .map(problem)
+            .collect::<Vec<_>>(),
         Err(error) => error.0,
     }
 }

@@ -66,7 +66,7 @@ pub fn base_node_config(plan: &Plan, node: &Node) -> String {
         (
             format!(
                 "{}  # the common names that may sign",
-                yaml_list(&Vec::from_iter(plan.active_clients()))
+                yaml_list(&plan.active_clients().collect::<Vec<_>>())
             ),
             plan.active_admins().collect(),
         )
@@ -256,7 +256,7 @@ pub fn client_profile(plan: &Plan, client: &str) -> String {
 }
 
 fn endpoints_and_files(plan: &Plan) -> String {
-    let endpoints = Vec::from_iter(plan.nodes.iter().map(|node| node.host.url()));
+    let endpoints: Vec<_> = plan.nodes.iter().map(|node| node.host.url()).collect();
     format!(
         "endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\n",
         yaml_list(&endpoints)
@@ -298,7 +298,7 @@ pub fn profile(plan: &Plan, admin: &str) -> String {
          {min_version}{}{beacon_urls}{policy}\
          members:  # for `consigner cluster init`\n{}",
         endpoints_and_files(plan),
-        String::from_iter(members)
+        members.into_iter().collect::<String>()
     )
 }
 

@@ -81,7 +81,7 @@ impl Cluster {
                 .members
                 .iter()
                 .filter_map(|(id, trouble)| Some(format!("; node {id}: {}", trouble.as_ref()?)));
-            let troubles = String::from_iter(troubles);
+            let troubles: String = troubles.into_iter().collect();
             Error::new(format!(
                 "{shortfall}{troubles}. See `consigner cluster status`"
             ))

@@ -548,7 +548,7 @@ async fn rewrap_on_member(
         });
 
         if step.remaining == 0 || step.moved == 0 {
-            return Ok(Vec::from_iter(step.why));
+            return Ok(step.why.into_iter().collect::<Vec<_>>());
         }
     }
 }

@@ -160,7 +160,11 @@ impl<S: Site> Restorer<'_, S> {
         }
 
         // The holders' kept records would make such a key pass for the cluster's.
-        keys::stop_holders(&self.client(), &Vec::from_iter(plan.deleted.clone())).await?;
+        keys::stop_holders(
+            &self.client(),
+            &plan.deleted.clone().into_iter().collect::<Vec<_>>(),
+        )
+        .await?;
         if let Some(reason) = &plan.reason_to_wait {
             return Err(reason.clone());
         }
@@ -188,7 +192,7 @@ impl<S: Site> Restorer<'_, S> {
     /// The holders have kept their records, and so would vouch for a key that only the log has lost.
     async fn delete(&self, plan: &Plan<'_>) -> Result<()> {
         self.check_are_absent(&plan.deleted).await?;
-        let deleted = Vec::from_iter(plan.deleted.iter().copied());
+        let deleted: Vec<_> = plan.deleted.iter().copied().collect();
         let answers = keys::delete(&self.client(), &deleted).await?.data;
         for (key, answer) in deleted.iter().zip(answers) {
             if !matches!(

@@ -229,7 +229,7 @@ impl Facts {
             .sources(job)
             .filter(|it| replaced.contains(&it.identity.cluster_id));
         let named = sources.flat_map(|it| &it.restored.old_members);
-        let mut members = BTreeSet::from_iter(named.chain(&job.record.members).cloned());
+        let mut members: BTreeSet<_> = named.chain(&job.record.members).cloned().collect();
 
         let unstopped = job.unstopped();
         for Sidecar { cluster, nodes } in self
@@ -254,7 +254,7 @@ impl Facts {
     pub fn missing_members(&self, job: &Job) -> BTreeSet<OldMember> {
         let unstopped = job.unstopped();
         let folders = self.reached().flat_map(|(_, host)| host.folders());
-        let found = Vec::from_iter(folders.filter_map(Folder::owner));
+        let found: Vec<_> = folders.filter_map(Folder::owner).collect();
 
         let mut members = self.members(job);
         members.retain(

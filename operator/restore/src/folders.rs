@@ -64,7 +64,11 @@ impl Site for Folders<'_> {
             is_running: is_running(folder),
             newer_file: None,
             installed,
-            set_aside: Vec::from_iter(old.exists().then(|| describe(folder, &old))),
+            set_aside: old
+                .exists()
+                .then(|| describe(folder, &old))
+                .into_iter()
+                .collect::<Vec<_>>(),
         }))
     }
 

@@ -390,16 +390,15 @@ fn add_files(files: &mut Files, name: String, path: &Path) -> Result<()> {
 
 /// A line `SIZE NAME` and the content of each file, and then the line `end`.
 fn pack(files: &Files) -> Zeroizing<Vec<u8>> {
-    let heads = Vec::from_iter(
-        files
-            .iter()
-            .map(|(name, content)| format!("{} {name}\n", content.len())),
-    );
+    let heads: Vec<_> = files
+        .iter()
+        .map(|(name, content)| format!("{} {name}\n", content.len()))
+        .collect();
     let parts = heads
         .iter()
         .zip(files.values())
         .flat_map(|(head, content)| [head.as_bytes(), content]);
-    Zeroizing::new(Vec::from_iter(parts.chain([&b"end\n"[..]])).concat())
+    Zeroizing::new(parts.chain([&b"end\n"[..]]).collect::<Vec<_>>().concat())
 }
 
 /// The inverse of [`pack`], after whatever the login's shell has printed.

@@ -299,7 +299,7 @@ impl<'a> Planner<'a> {
         )?;
         delete_keys(
             &mut content.state,
-            &Vec::from_iter(self.plan.deleted.clone()),
+            &self.plan.deleted.clone().into_iter().collect::<Vec<_>>(),
         );
         self.plan.content = Some(content);
 
@@ -520,7 +520,9 @@ impl<'a> Planner<'a> {
         };
 
         for LateSource { origin, state } in late_sources(self.job, self.facts) {
-            let deleted = BTreeSet::from_iter(deleted_since(state, &State::default()));
+            let deleted: BTreeSet<_> = deleted_since(state, &State::default())
+                .into_iter()
+                .collect();
             for key in &(&deleted & keys) - &self.plan.deleted {
                 self.plan.left.push(Problem::SignsWithDeletedKey {
                     key,
@@ -528,7 +530,7 @@ impl<'a> Planner<'a> {
                 });
             }
 
-            let held = BTreeSet::from_iter(state.keys().map(|it| it.public_key));
+            let held: BTreeSet<_> = state.keys().map(|it| it.public_key).collect();
             for key in &(&held - keys) - &self.plan.deleted {
                 self.plan.warnings.push(Warning::NewClusterLacks {
                     key,
@@ -549,7 +551,7 @@ impl<'a> Planner<'a> {
         let old = running
             .chain(answering)
             .filter(|(_, it)| replaced.contains(it));
-        for name in BTreeSet::from_iter(old.map(|(name, _)| name)) {
+        for name in old.map(|(name, _)| name).collect::<BTreeSet<_>>() {
             self.plan.left.push(Problem::OldNodeRuns(name.clone()));
         }
     }
@@ -578,7 +580,7 @@ impl<'a> Planner<'a> {
         let skipped = skipped.filter(|it| {
             job.switched_off.contains(*it) && !job.record.flags.ignored_disks.contains(*it)
         });
-        for name in BTreeSet::from_iter(skipped) {
+        for name in skipped.into_iter().collect::<BTreeSet<_>>() {
             self.plan
                 .left
                 .push(Problem::SwitchedOffHostAnswers(name.clone()));
@@ -603,7 +605,7 @@ impl<'a> Planner<'a> {
     fn complete_cluster(&mut self) {
         let job = self.job;
         let progress = self.facts.progress.clone().unwrap_or_default();
-        let ids = Vec::from_iter(job.goal.nodes.iter().map(|it| it.id));
+        let ids: Vec<_> = job.goal.nodes.iter().map(|it| it.id).collect();
 
         let mut actions = Vec::new();
         for id in ids {

@@ -326,7 +326,7 @@ async fn check_health(tools: &Tools, job: &Job, wait: Duration) -> Result<(), Er
 
 /// A mistyped `--ignore-disk` would leave the real host's disk among the sources.
 fn check_named_hosts(job: &Job, facts: &Facts) -> Result<(), Stop> {
-    let hosts = Vec::from_iter(facts.hosts.keys().map(String::as_str));
+    let hosts: Vec<_> = facts.hosts.keys().map(String::as_str).collect();
     let mut ignored = job
         .record
         .flags

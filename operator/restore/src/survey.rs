@@ -25,7 +25,7 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
         .nodes
         .iter()
         .map(|it| job.goal.host_of(it.id).to_owned());
-    let mut due = Vec::from_iter(new_hosts.chain(job.former_hosts.clone()));
+    let mut due: Vec<_> = new_hosts.chain(job.former_hosts.clone()).collect();
     let mut asked = BTreeSet::new();
     while !due.is_empty() {
         // One at a time, because `ssh` may ask about a host key.

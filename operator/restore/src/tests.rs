@@ -185,7 +185,11 @@ fn the_members_come_from_the_disks_and_silence_stops_none() {
     let mut job = job();
     let silent = facts(host(OLD, 1), None);
     assert_eq!(
-        Vec::from_iter(silent.missing_members(&job).iter().map(|it| it.node)),
+        silent
+            .missing_members(&job)
+            .iter()
+            .map(|it| it.node)
+            .collect::<Vec<_>>(),
         [2, 3]
     );
     assert_has!(refusal(&job, &silent), Problem::OldNodeNotStopped { host, .. } if host == "b");
@@ -195,7 +199,7 @@ fn the_members_come_from_the_disks_and_silence_stops_none() {
     job.switched_off.insert("b".to_owned());
     let steps = plan::plan(&job, &silent).unwrap().steps.into_iter();
     assert_eq!(
-        Vec::from_iter(steps.map(|it| it.action)),
+        steps.map(|it| it.action).collect::<Vec<_>>(),
         [
             Action::SetAside,
             Action::Restore(1),
@@ -344,7 +348,7 @@ fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
         let steps = go_back::plan(&job, &facts(unresumed(), Some(b)))
             .unwrap()
             .steps;
-        Vec::from_iter(steps.into_iter().map(|it| it.action))
+        steps.into_iter().map(|it| it.action).collect::<Vec<_>>()
     };
     assert_eq!(actions(host(OLD, 2)), [Action::Withdraw]);
     assert_eq!(
@@ -425,7 +429,7 @@ fn a_sidecar_names_the_members_that_no_source_knows() {
 
     let missing = facts.missing_members(&job()).into_iter();
     assert_eq!(
-        Vec::from_iter(missing.map(|it| it.peer_addr)),
+        missing.map(|it| it.peer_addr).collect::<Vec<_>>(),
         ["[::2]:9001", "d:9001", "c:1"]
     );
 }
@@ -549,7 +553,7 @@ fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
     let outcome = |job: &Job| {
         let plan = plan::plan(job, &facts).unwrap();
         let actions = plan.steps.into_iter().map(|it| it.action);
-        let actions = Vec::from_iter(actions.filter(|it| *it != Action::SetAside));
+        let actions: Vec<_> = actions.filter(|it| *it != Action::SetAside).collect();
         (actions, plan.deleted, plan.left.len())
     };
 
@@ -733,7 +737,10 @@ fn a_host_whose_sudo_wants_a_password_is_not_switched_off() {
 #[test]
 fn a_host_whose_disk_was_missing_is_not_among_the_sources() {
     let facts = facts(host(OLD, 1), Some(Host::default()));
-    assert_eq!(Vec::from_iter(facts.hosts_with_sources()), ["a"]);
+    assert_eq!(
+        facts.hosts_with_sources().into_iter().collect::<Vec<_>>(),
+        ["a"]
+    );
 }
 
 /// Why a restore waits that cannot reach `b` and `c`, with the new node on `d`.

@@ -131,7 +131,9 @@ impl Clocks {
         state.stamps.insert(node, (stamp, arrived_ms));
         if !clocks_agree(stamp.report.clock_ms, arrived_ms) {
             let readings = state.recent_readings();
-            let readings = Vec::from_iter(readings.map(|(_, peer_ms, own_ms)| (peer_ms, own_ms)));
+            let readings: Vec<_> = readings
+                .map(|(_, peer_ms, own_ms)| (peer_ms, own_ms))
+                .collect();
             state.witness.compare_clocks(arrived_ms, &readings);
         }
         if is_raft_answer {

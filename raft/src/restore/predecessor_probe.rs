@@ -159,7 +159,7 @@ impl PredecessorProbe {
     /// Calls every old address that no member has taken over.
     pub async fn look(&self, record: &Restored) -> Answers {
         let members = record.all_members().into_iter();
-        let addresses = BTreeMap::from_iter(members.map(|it| (it.peer_addr, it.cluster)));
+        let addresses: BTreeMap<_, _> = members.map(|it| (it.peer_addr, it.cluster)).collect();
         let calls = addresses.into_iter().map(|(address, cluster)| async move {
             if self.member_at(&address).await.is_some() {
                 return None;
@@ -197,7 +197,11 @@ impl PredecessorProbe {
     ) -> Option<((ClusterId, u64), Answer)> {
         let links = &self.peers.links;
         let cluster = links.me().cluster_id;
-        let headers = Vec::from_iter(self.notice().into_iter().chain([links.me().node_header()]));
+        let headers: Vec<_> = self
+            .notice()
+            .into_iter()
+            .chain([links.me().node_header()])
+            .collect();
         let mut answer = call_as_other_cluster(address, cluster, &headers, links.tls()).await;
 
         // Operators revoke the certificates of lost hosts. Such a node must still hear of its

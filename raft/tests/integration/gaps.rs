@@ -237,7 +237,7 @@ fn write_on_alone(lab: &Lab, id: u64, count: u64) {
 async fn a_leader_that_has_rewritten_its_entries_makes_way_for_the_others() {
     let mut lab = three_nodes().await;
     let leader = lab.leader().await;
-    let others = Vec::from_iter((1..=3).filter(|id| *id != leader));
+    let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
 
     let older = image(&lab, leader, "older");
     let signed = attests(&lab, leader, None).await;

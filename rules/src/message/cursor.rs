@@ -199,7 +199,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         self.error(format!(
             "unknown {what} \"{}\"; expected one of {}",
             truncate_for_error(found),
-            Vec::from_iter(known).join(", ")
+            known.into_iter().collect::<Vec<_>>().join(", ")
         ))
     }
 

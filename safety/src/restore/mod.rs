@@ -164,7 +164,7 @@ mod tests {
                 installed,
                 is_running,
                 remains,
-                successors: Vec::from_iter(successor),
+                successors: successor.into_iter().collect::<Vec<_>>(),
             };
             let clearance = traces.clone().clearance(NEW, &[OLD].into());
             assert_eq!(clearance, expected, "{traces:?}");

@@ -15,7 +15,7 @@ pub fn confirmed<T: Clone + PartialEq>(answers: &[T]) -> Option<T> {
 
 /// The highest value that at least `hosts` of the `values` reach.
 pub fn reached(hosts: usize, values: impl IntoIterator<Item = u64>) -> Option<u64> {
-    let mut values = Vec::from_iter(values);
+    let mut values: Vec<_> = values.into_iter().collect();
     values.sort_unstable();
     values.into_iter().nth_back(hosts.checked_sub(1)?)
 }
@@ -35,8 +35,12 @@ impl<K: Ord + Clone, V: Clone + PartialEq> Agreement<K, V> {
             entries: BTreeMap::new(),
             unconfirmed: BTreeSet::new(),
         };
-        for key in BTreeSet::from_iter(tables.iter().flat_map(BTreeMap::keys)) {
-            let answers = Vec::from_iter(tables.iter().map(|table| table.get(key)));
+        for key in tables
+            .iter()
+            .flat_map(BTreeMap::keys)
+            .collect::<BTreeSet<_>>()
+        {
+            let answers: Vec<_> = tables.iter().map(|table| table.get(key)).collect();
             let entry = confirmed(&answers).unwrap_or_else(|| {
                 agreement.unconfirmed.insert(key.clone());
                 answers.iter().copied().flatten().next()

@@ -160,7 +160,7 @@ pub fn best_dealing(reports: &[Option<Report>]) -> Option<(Vec<usize>, usize)> {
     let dealings = shares().map(|(_, share)| {
         let alike =
             shares().filter(|(_, it)| (it.dealing, it.holders) == (share.dealing, share.holders));
-        let positions = Vec::from_iter(alike.map(|(position, _)| position));
+        let positions: Vec<_> = alike.map(|(position, _)| position).collect();
         (positions, threshold(share.holders.into()))
     });
     dealings.max_by_key(|(positions, needed)| positions.len().cast_signed() - needed.cast_signed())

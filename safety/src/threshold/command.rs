@@ -50,7 +50,7 @@ pub fn is_dealt(reports: &[Option<Report>]) -> bool {
     let has_share = |Report { holder, record, .. }: &Report| {
         record.last_stop.as_ref() == Some(order) && record.share_of(holder.id).is_some()
     };
-    order.next == HolderSet::try_from(Vec::from_iter(ids)).ok()
+    order.next == HolderSet::try_from(ids.into_iter().collect::<Vec<_>>()).ok()
         && reports.iter().all(|it| it.as_ref().is_some_and(has_share))
 }
 

@@ -38,7 +38,10 @@ pub fn is_floor_enforced(reports: &[Option<Report>], floor: Floor) -> bool {
 fn is_enforced(reports: &[Option<Report>], refuses: impl Fn(&Report) -> bool) -> bool {
     let is_holding = |report: &Report| report.record.is_held_by(report.holder.id);
     let answered = reports.iter().flatten();
-    let refusing = Vec::from_iter(answered.clone().filter(|it| !is_holding(it) || refuses(it)));
+    let refusing: Vec<_> = answered
+        .clone()
+        .filter(|it| !is_holding(it) || refuses(it))
+        .collect();
 
     let mut sets = answered
         .filter(|it| is_holding(it))
@@ -106,7 +109,7 @@ pub fn inclusion(reports: &[Option<Report>], is_shared: Option<bool>) -> Inclusi
             .as_ref()
             .is_some_and(|it| had_share(it) || it.watermarks != History::default())
     };
-    let knowing = Vec::from_iter((0..reports.len()).filter(knows));
+    let knowing: Vec<_> = (0..reports.len()).filter(knows).collect();
     if knowing.len() >= WITNESSES {
         return Inclusion::Included;
     }
@@ -155,12 +158,11 @@ pub fn export(
     // An exported root lets the next signer repeat its message, which is safe only if no
     // conflicting one was signed. So the log's root is kept only if a threshold of holders has the
     // same.
-    let own = Vec::from_iter(
-        reports
-            .iter()
-            .flatten()
-            .map(|it| it.watermarks.as_import(key)),
-    );
+    let own: Vec<_> = reports
+        .iter()
+        .flatten()
+        .map(|it| it.watermarks.as_import(key))
+        .collect();
     let needed = threshold(reports.len());
     let [slot, epochs @ ..] = marks(&merged);
     let [logged_slot, logged_epochs @ ..] = marks(logged);

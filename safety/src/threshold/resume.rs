@@ -224,7 +224,12 @@ fn floor_before(reports: &[Option<Report>], epoch: Epoch) -> Option<Floor> {
 /// The chain's clock and the time, by the word of two holders.
 pub fn confirmed_time(reports: &[Option<Report>]) -> Option<(SlotClock, u64)> {
     let holders = reports.iter().flatten().map(|it| it.holder);
-    let clock = confirmed(&Vec::from_iter(holders.clone().filter_map(|it| it.clock)))?;
+    let clock = confirmed(
+        &holders
+            .clone()
+            .filter_map(|it| it.clock)
+            .collect::<Vec<_>>(),
+    )?;
     Some((clock, reached(WITNESSES, holders.map(|it| it.now_ms))?))
 }
 

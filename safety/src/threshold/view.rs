@@ -115,11 +115,10 @@ impl KeyView {
 
     /// Whether the key could no longer sign if only the holders at these positions stayed.
     pub fn needs_others_than(&self, staying: &[usize]) -> bool {
-        let remaining = Vec::from_iter(
-            staying
-                .iter()
-                .filter_map(|it| self.reports.get(*it).cloned()),
-        );
+        let remaining: Vec<_> = staying
+            .iter()
+            .filter_map(|it| self.reports.get(*it).cloned())
+            .collect();
         (self.custody().is_logged() || has_enough_holders(&self.reports))
             && !has_enough_holders(&remaining)
     }

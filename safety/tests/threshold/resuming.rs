@@ -127,7 +127,7 @@ impl World {
     }
 
     fn successors(self, passes_floor_on: bool) -> Vec<Self> {
-        let mut next = Vec::from_iter((0..HONEST).filter_map(|it| self.replace(it)));
+        let mut next: Vec<_> = (0..HONEST).filter_map(|it| self.replace(it)).collect();
         for claim in forged_floors() {
             next.push(self.repair(claim, passes_floor_on));
             for silent in [None, Some(0)] {

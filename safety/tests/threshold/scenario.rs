@@ -278,6 +278,11 @@ impl Scenario {
 
 /// Picks one of the choices that differ only in the names of the honest hosts.
 fn is_canonical(lists: &[Group]) -> bool {
-    let absences = |host: usize| Vec::from_iter(lists.iter().map(|list| list & (1 << host) == 0));
+    let absences = |host: usize| {
+        lists
+            .iter()
+            .map(|list| list & (1 << host) == 0)
+            .collect::<Vec<_>>()
+    };
     (LIAR + 1..HOSTS).map(absences).is_sorted()
 }

@@ -427,7 +427,7 @@ async fn the_wait_for_the_preferred_client_does_not_count_against_the_deadline()
         .seen()
         .into_iter()
         .map(|seen| seen.headers.contains_key(HAS_WAITED_HEADER));
-    assert_eq!(Vec::from_iter(has_waited), [false, true]);
+    assert_eq!(has_waited.into_iter().collect::<Vec<_>>(), [false, true]);
 }
 
 #[tokio::test]
@@ -438,7 +438,9 @@ async fn a_new_connection_is_tried_when_all_open_ones_are_dead() {
         for _ in 0..count {
             nodes.push(FakeNode::start(&world, SIGNED).await);
         }
-        let sidecar = world.hedging_sidecar(&Vec::from_iter(&nodes)).await;
+        let sidecar = world
+            .hedging_sidecar(&nodes.iter().collect::<Vec<_>>())
+            .await;
 
         for node in &nodes {
             node.until_connected().await;

@@ -90,7 +90,12 @@ impl KeyFloor {
         }
 
         let archived = self
-            .archived_histories(&Vec::from_iter(new_keys.iter().map(|new| new.public_key)))
+            .archived_histories(
+                &new_keys
+                    .iter()
+                    .map(|new| new.public_key)
+                    .collect::<Vec<_>>(),
+            )
             .await;
         let stores_floors_separately =
             self.slot_clock().is_some() && cluster.supports_rules(RULES_WITH_TIMELINE).await;
@@ -122,7 +127,7 @@ impl KeyFloor {
             let merged_floor = floor
                 .filter(|_| !stores_floors_separately)
                 .map(|floor| floor.as_import(public_key));
-            let additions = Vec::from_iter(from_archive.chain(&merged_floor));
+            let additions: Vec<_> = from_archive.chain(&merged_floor).collect();
             if !additions.is_empty() {
                 new.history = merge_histories(additions.into_iter().chain(&new.history));
             }

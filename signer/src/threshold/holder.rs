@@ -81,9 +81,14 @@ impl LocalHolder {
             verdict.is_ok()
         });
 
-        let voters = Vec::from_iter(questions.messages.iter().map(|(key, message)| {
-            matches!(message.object.duty(), Some(AgreedDuty::Attestation { .. })).then_some(*key)
-        }));
+        let voters: Vec<_> = questions
+            .messages
+            .iter()
+            .map(|(key, message)| {
+                matches!(message.object.duty(), Some(AgreedDuty::Attestation { .. }))
+                    .then_some(*key)
+            })
+            .collect();
         let partials = self.keys.loader.sign_with_shares(questions).await;
         let partials = partials.map_err(|error| Error::new(error.to_string()))?;
         self.count_refusals(voters, &partials);

@@ -48,7 +48,10 @@ fn tell_of_votes(holders: &Holders) {
     others.remove(&holders.cluster.node_id());
     for (node, member) in others {
         let cluster = holders.cluster.clone();
-        let bodies = Vec::from_iter(news.chunks(NEWS_MAX).map(|part| codec::encode(&part)));
+        let bodies: Vec<_> = news
+            .chunks(NEWS_MAX)
+            .map(|part| codec::encode(&part))
+            .collect();
         tokio::spawn(async move {
             for body in bodies {
                 if cluster.ask_holder((node, &member), body).await.is_err() {

@@ -87,7 +87,7 @@ impl Holders {
         let members = self.cluster.known_members();
         let mut answers = self.ask_all(&members, questions);
 
-        let mut pending = BTreeMap::from_iter(jobs.into_iter().map(Pending::new).enumerate());
+        let mut pending: BTreeMap<_, _> = jobs.into_iter().map(Pending::new).enumerate().collect();
         let mut silent = BTreeMap::new();
         while !pending.is_empty()
             && let Some(Ok((node, answer))) = answers.next().await
@@ -188,9 +188,12 @@ impl Holders {
         }
 
         let combining = tokio::task::spawn_blocking(move || {
-            let liars = combine_all(&mut Vec::from_iter(
-                pending.values_mut().map(|it| &mut it.tally),
-            ));
+            let liars = combine_all(
+                &mut pending
+                    .values_mut()
+                    .map(|it| &mut it.tally)
+                    .collect::<Vec<_>>(),
+            );
             (pending, liars)
         });
         let (pending, liars) = combining.await.unwrap_or_default();

@@ -329,7 +329,10 @@ impl AuditFiles<'_> {
             .values()
             .map(|anchor| anchor.public_key)
             .collect();
-        for allowed in [BTreeSet::from_iter(expected_key), anchored_keys] {
+        for allowed in [
+            expected_key.into_iter().collect::<BTreeSet<_>>(),
+            anchored_keys,
+        ] {
             if !allowed.is_empty() && !allowed.contains(&signer) {
                 let expected = allowed
                     .iter()

@@ -37,7 +37,7 @@ impl Levels {
     }
 
     fn sample_processes(&mut self, process: &'static str, pids: impl Iterator<Item = u32>) {
-        let usages = Vec::from_iter(pids.filter_map(Usage::of));
+        let usages: Vec<_> = pids.filter_map(Usage::of).collect();
         let memory = usages.iter().map(|usage| usage.memory_kib);
         let files = usages.iter().map(|usage| usage.descriptors);
         self.push(Resource::MemoryKib, process, memory);

@@ -129,7 +129,7 @@ impl Soak<'_> {
             cells: vec![Cell::new(route)],
         };
 
-        let mut rows = Vec::from_iter(plan.kinds.iter().copied().map(empty_row));
+        let mut rows: Vec<_> = plan.kinds.iter().copied().map(empty_row).collect();
         for (minute, fault) in (0..).zip(&plan.minutes) {
             let mut row = empty_row(plan.kinds[fault.kind]);
             for number in minute * SLOTS_PER_MINUTE..(minute + 1) * SLOTS_PER_MINUTE {
@@ -178,7 +178,7 @@ async fn inject_faults(site: &Site<'_>, plan: &Plan, start: Instant) -> Result<(
 
 async fn verify_archive(site: &Site<'_>, database: &Database) -> Option<Violation> {
     let flags = database.reading();
-    let flags = Vec::from_iter(flags.iter().map(String::as_str));
+    let flags: Vec<_> = flags.iter().map(String::as_str).collect();
     let verified = site.fleet.operate(&["archive", "verify"], &flags).await;
     let what = verified.err()?.to_string();
     Some(Violation::new("archive verify", what, Vec::new()))

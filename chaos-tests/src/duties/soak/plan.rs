@@ -44,10 +44,12 @@ impl Plan {
             ));
         }
 
-        let kinds = Vec::from_iter(events.flat_map(|event| {
-            let victims = event.victims(or_all(&options.victims)).into_iter();
-            victims.map(|victim| (*event, victim))
-        }));
+        let kinds: Vec<_> = events
+            .flat_map(|event| {
+                let victims = event.victims(or_all(&options.victims)).into_iter();
+                victims.map(|victim| (*event, victim))
+            })
+            .collect();
         Ok(Self {
             seed,
             minutes: draw(kinds.len(), minutes, Rng::new(seed)),
@@ -58,7 +60,7 @@ impl Plan {
 
 /// No kind comes again before all others have come.
 fn draw(kinds: usize, minutes: u8, mut rng: Rng) -> Vec<Fault> {
-    let mut order = Vec::from_iter(0..kinds);
+    let mut order: Vec<_> = (0..kinds).collect();
     let mut faults = Vec::new();
     for minute in 0..usize::from(minutes) {
         if minute % kinds == 0 {

@@ -32,7 +32,10 @@ pub(super) fn thirds(
     let epoch = slot / slots_per_epoch;
     let place = slot % slots_per_epoch;
     let committee = validators.iter().skip(place as usize);
-    let committee = Vec::from_iter(committee.step_by(slots_per_epoch as usize).copied());
+    let committee: Vec<_> = committee
+        .step_by(slots_per_epoch as usize)
+        .copied()
+        .collect();
     let proposer = committee[epoch as usize % committee.len()];
 
     let each = |keys: &[PublicKey], one_in, content, head| {
@@ -87,7 +90,7 @@ mod tests {
     #[test]
     fn in_an_epoch_each_validator_attests_once_and_each_rival_follows_its_duty() {
         let chain = Chain::mainnet().unwrap();
-        let validators = Vec::from_iter((0..70).map(|number| PublicKey([number; 48])));
+        let validators: Vec<_> = (0..70).map(|number| PublicKey([number; 48])).collect();
         let epoch = chain.epoch();
 
         let mut asked: Vec<Message> = Vec::new();
@@ -109,7 +112,7 @@ mod tests {
         }
 
         let votes = asked.iter().filter(|duty| duty.content == vote_for(epoch));
-        let mut attesters = Vec::from_iter(votes.map(|vote| vote.validator));
+        let mut attesters: Vec<_> = votes.map(|vote| vote.validator).collect();
         attesters.sort();
         assert_eq!(attesters, validators);
     }

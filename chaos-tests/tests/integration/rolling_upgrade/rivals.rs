@@ -37,7 +37,7 @@ impl Rivals {
                 let asked = shots.iter().map(|shot: &Shot| {
                     recorder.ask(shot.node, &shot.message, shot.agent, Phase::Storm)
                 });
-                join_all(Vec::from_iter(asked)).await;
+                join_all(asked.into_iter().collect::<Vec<_>>()).await;
             }
         });
         Self { stop, task }
@@ -47,7 +47,7 @@ impl Rivals {
     pub async fn until_judged_by_all(&self, harness: &Harness) {
         let since = harness.now();
         let history = harness.recorder.history();
-        let keys = Vec::from_iter((0..RIVALLED).map(key));
+        let keys: Vec<_> = (0..RIVALLED).map(key).collect();
 
         for node in harness.fleet.founders() {
             for status in [200, 412] {

@@ -26,7 +26,7 @@ impl Sidecars {
     /// Starts one of each program with the validator client's files, and waits until it answers.
     pub async fn start(fleet: &Fleet, programs: &[&Path]) -> Self {
         let founders = fleet.founders().into_iter();
-        let endpoints = Vec::from_iter(founders.map(|id| fleet.node_config(id).api_url()));
+        let endpoints: Vec<_> = founders.map(|id| fleet.node_config(id).api_url()).collect();
         let files = fleet.signer();
 
         let (mut addresses, mut processes) = (Vec::new(), Vec::new());

@@ -45,7 +45,7 @@ pub(super) async fn main(args: &StatusArgs, client: &ClusterClient) -> CommandRe
 fn find_nodes(status: &Status, wanted: &str) -> CommandResult<Vec<u64>> {
     let wanted = host::unbracketed(wanted.trim()).trim_end_matches('.');
     let hosts = status.hosts();
-    let mut ids = Vec::from_iter(status.cluster.nodes.iter().map(|node| node.id));
+    let mut ids: Vec<_> = status.cluster.nodes.iter().map(|node| node.id).collect();
     ids.retain(|id| {
         let mut names = hosts.get(id).into_iter().flatten();
         id.to_string() == wanted || names.any(|name| name.eq_ignore_ascii_case(wanted))

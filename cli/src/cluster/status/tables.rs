@@ -12,11 +12,11 @@ pub(super) fn compact(health: &ClusterHealth<'_>, width: usize) -> String {
     let head = [
         "NODE", "NAME", "ROLE", "READY", "LAG", "KEYS", "DISK", "VERSION", "RULES",
     ];
-    let rows = Vec::from_iter(health.members.iter().map(compact_row));
+    let rows: Vec<_> = health.members.iter().map(compact_row).collect();
 
     let with_cells_up_to = |length| {
         let shorten_row = |row: &Vec<String>| row.iter().map(|it| shorten(it, length)).collect();
-        output::table(&head, &Vec::from_iter(rows.iter().map(shorten_row)))
+        output::table(&head, &rows.iter().map(shorten_row).collect::<Vec<_>>())
     };
     (1..=width)
         .rev()
@@ -47,7 +47,7 @@ fn compact_row(member: &MemberHealth<'_>) -> Vec<String> {
 
 /// Leaves out the middle, because the names of nodes differ at their start or at their end.
 fn shorten(text: &str, length: usize) -> String {
-    let letters = Vec::from_iter(text.chars());
+    let letters: Vec<_> = text.chars().collect();
     if letters.len() <= length {
         return text.to_owned();
     }
@@ -76,9 +76,12 @@ pub(super) fn wide(health: &ClusterHealth<'_>, now: i64) -> String {
     let timing_head = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
 
     let members = &health.members;
-    let raft_rows = Vec::from_iter(members.iter().map(raft_row));
-    let process_rows = Vec::from_iter(members.iter().map(|member| process_row(member, now)));
-    let timing_rows = Vec::from_iter(health.reports().map(timing_row));
+    let raft_rows: Vec<_> = members.iter().map(raft_row).collect();
+    let process_rows: Vec<_> = members
+        .iter()
+        .map(|member| process_row(member, now))
+        .collect();
+    let timing_rows: Vec<_> = health.reports().map(timing_row).collect();
 
     [
         output::table(&raft_head, &raft_rows),

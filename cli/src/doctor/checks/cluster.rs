@@ -148,7 +148,7 @@ pub fn check_ready(health: &ClusterHealth<'_>) -> CheckResult {
 
 /// Checks that all nodes run the same version.
 pub fn check_versions(health: &ClusterHealth<'_>) -> CheckResult {
-    match Vec::from_iter(&health.versions)[..] {
+    match health.versions.iter().collect::<Vec<_>>()[..] {
         [] => CheckResult::skip("no node reports its version"),
         [version] if health.reports().count() == 1 => {
             CheckResult::pass(format!("version {version}"))

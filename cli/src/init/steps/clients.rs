@@ -49,8 +49,9 @@ impl Steps<'_> {
 
     pub(super) fn print_other_clients(&self) {
         let others = self.plan.clients_without_host();
-        let folders =
-            Vec::from_iter(others.map(|name| self.quoted_path(&format!("clients/{name}"))));
+        let folders: Vec<_> = others
+            .map(|name| self.quoted_path(&format!("clients/{name}")))
+            .collect();
         if !folders.is_empty() {
             print_step(
                 &format!(

@@ -62,14 +62,17 @@ pub(super) async fn main(args: &ExitArgs) -> CommandResult {
     let mut validators = heads.newest.validators(&keys).await?;
 
     let out = args.out.as_deref();
-    let mut rows = Vec::from_iter(keys.into_iter().map(|key| {
-        let validator = validators.remove(&key);
-        Row {
-            key,
-            outcome: plan(&cluster, &heads, &key, validator.as_ref(), out),
-            validator,
-        }
-    }));
+    let mut rows: Vec<_> = keys
+        .into_iter()
+        .map(|key| {
+            let validator = validators.remove(&key);
+            Row {
+                key,
+                outcome: plan(&cluster, &heads, &key, validator.as_ref(), out),
+                validator,
+            }
+        })
+        .collect();
     report::print_plan(&rows, args.access.json);
 
     let due = rows.iter().filter(|row| row.due_index().is_some()).count();

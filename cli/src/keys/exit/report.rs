@@ -78,17 +78,20 @@ pub(super) fn print_plan(rows: &[Row], is_json: bool) {
         output::line
     };
 
-    let cells = Vec::from_iter(rows.iter().map(|row| {
-        let validator = row.validator.as_ref();
-        vec![
-            cell(row.index()),
-            cell(validator.map(|it| &it.status)),
-            row.due_index().map_or("skip", |_| "sign").to_owned(),
-            cell(validator.and_then(|it| it.balance_gwei).map(in_eth)),
-            cell(validator.and_then(Validator::withdrawal_address)),
-            row.key.to_string(),
-        ]
-    }));
+    let cells: Vec<_> = rows
+        .iter()
+        .map(|row| {
+            let validator = row.validator.as_ref();
+            vec![
+                cell(row.index()),
+                cell(validator.map(|it| &it.status)),
+                row.due_index().map_or("skip", |_| "sign").to_owned(),
+                cell(validator.and_then(|it| it.balance_gwei).map(in_eth)),
+                cell(validator.and_then(Validator::withdrawal_address)),
+                row.key.to_string(),
+            ]
+        })
+        .collect();
     let head = [
         "INDEX",
         "STATUS",
@@ -158,7 +161,7 @@ fn describe(row: &Row) -> String {
 }
 
 pub(super) fn print_end(rows: &[Row], access: &AccessArgs) {
-    let data = Vec::from_iter(rows.iter().map(|row| {
+    let data: Vec<_> = rows.iter().map(|row| {
         let (status, message) = row.outcome.status_and_message();
         let validator = row.validator.as_ref();
         let sources = validator.and_then(|it| it.consolidation_sources.as_ref());
@@ -167,9 +170,9 @@ pub(super) fn print_end(rows: &[Row], access: &AccessArgs) {
             "validator_status": validator.map(|it| &it.status), "status": status, "message": message,
             "balance": validator.and_then(|it| it.balance_gwei).map(|gwei| gwei.to_string()),
             "withdrawal_address": validator.and_then(Validator::withdrawal_address),
-            "consolidation_sources": sources.map(|it| Vec::from_iter(it.iter().map(u64::to_string))),
+            "consolidation_sources": sources.map(|it| it.iter().map(u64::to_string).collect::<Vec<_>>()),
         })
-    }));
+    }).collect();
     if access.print_if_json(&json!({ "data": data })) {
         return;
     }

@@ -127,7 +127,7 @@ fn a_file_too_large_for_a_node_keeps_its_newest_records_and_its_warnings() {
             r#"{{"source_epoch":"{source}","target_epoch":"{target}","signing_root":"0x{root:064x}"}}"#
         )
     };
-    let many = Vec::from_iter((1..=VOTES).map(|target| vote(target, 1)));
+    let many: Vec<_> = (1..=VOTES).map(|target| vote(target, 1)).collect();
     let entries = [
         entry(busy, many.join(",")),
         entry(doubled, [vote(5, 1), vote(5, 2), vote(9, 1)].join(",")),

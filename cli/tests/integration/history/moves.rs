@@ -410,7 +410,7 @@ async fn only_keys_that_this_command_has_disabled_move_without_a_floor() {
     }
 
     let source = site.source.iter().map(String::as_str);
-    let mut flags = Vec::from_iter(source.chain(["--yes"]));
+    let mut flags: Vec<_> = source.chain(["--yes"]).collect();
     let (code, printed) = site.run("take-over", &flags);
     assert_eq!(code, 0, "{printed}");
 
@@ -457,7 +457,12 @@ async fn a_move_refuses_another_chain_and_ends_signing_in_both_places() {
     let site = Arc::new(site);
     let sql = |statement: &str| site.postgres.sql(DATABASE, statement);
     let enabled = || sql("SELECT count(*) FROM validators WHERE enabled");
-    let flags = Vec::from_iter(site.source.iter().map(String::as_str).chain(["--yes"]));
+    let flags: Vec<_> = site
+        .source
+        .iter()
+        .map(String::as_str)
+        .chain(["--yes"])
+        .collect();
     sql(&create_moves_table());
 
     let our_root = sql("SELECT genesis_validators_root FROM metadata");
@@ -509,7 +514,12 @@ async fn after_an_attempt_with_an_unknown_outcome_the_cluster_may_have_every_key
     sql(&create_moves_table());
     sql(SPOIL_FIRST_ATTEMPTS);
 
-    let flags = Vec::from_iter(site.source.iter().map(String::as_str).chain(["--yes"]));
+    let flags: Vec<_> = site
+        .source
+        .iter()
+        .map(String::as_str)
+        .chain(["--yes"])
+        .collect();
     let (code, printed) = site.run("take-over", &flags);
 
     assert!(code == 3 && printed.contains("4 moved"), "{code} {printed}");

@@ -97,7 +97,7 @@ impl Beacon {
     fn answer(&self, mut stream: impl Read + Write) -> io::Result<()> {
         let mut reader = BufReader::new(&mut stream);
         let lines = reader.by_ref().lines().map_while(Result::ok);
-        let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
         let length = head
             .iter()
             .find_map(|line| line.strip_prefix("content-length: "));

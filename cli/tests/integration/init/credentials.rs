@@ -217,7 +217,7 @@ fn only_the_named_keys_are_replaced() {
         (name.ends_with(".key") || name.ends_with("key.pem")) && before.get(name) != Some(file)
     });
     assert_eq!(
-        Vec::from_iter(changed.keys()),
+        changed.keys().collect::<Vec<_>>(),
         [
             "cluster/clients/validator/key.pem",
             "cluster/node2/tls/node2-api.key",

@@ -15,7 +15,11 @@ fn key(index: u64) -> PublicKey {
 }
 
 fn exit(beacon: &Beacon, indices: &[u64], flags: &str) -> String {
-    let keys = Vec::from_iter(indices.iter().map(|index| key(*index).to_string())).join(",");
+    let keys = indices
+        .iter()
+        .map(|index| key(*index).to_string())
+        .collect::<Vec<_>>()
+        .join(",");
     let url = beacon.clone().serve();
     format!("keys exit --dir cluster --beacon-url {url} --pubkey {keys} {flags}")
 }
@@ -39,7 +43,7 @@ fn one_command_exits_whole_keys() {
     site.write("cluster/shared.yaml", "api.follower-requests: redirect");
     site.ends(0, "init update --dir cluster");
     site.form_three();
-    site.write_keys(&Vec::from_iter((4000..4008).map(interop_secret)));
+    site.write_keys(&(4000..4008).map(interop_secret).collect::<Vec<_>>());
     site.ends(0, "keys import --dir cluster --web3signer-config keys");
 
     let epoch = mainnet().network().epoch_at_time(now_ms()).unwrap();

@@ -301,7 +301,7 @@ fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operato
         .filter_map(|it| Some(it.split_once("add --switched-off ")?.1));
     let restore = format!(
         "restore --dir restored --yes --switched-off {}",
-        Vec::from_iter(lost).join(",")
+        lost.into_iter().collect::<Vec<_>>().join(",")
     );
     for node in ["node4", "node5"] {
         assert_says(&cluster.site.ends(3, &restore), &[node]);

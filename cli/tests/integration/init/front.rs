@@ -164,7 +164,9 @@ impl Front {
         let node = self.node(certificate.unwrap().common_name.as_ref().unwrap());
         let headers = head.headers.iter();
         let headers = headers.filter(|(name, _)| ![CONTENT_LENGTH, HOST].contains(name));
-        let headers = Vec::from_iter(headers.map(|(name, value)| (name.clone(), value.clone())));
+        let headers: Vec<_> = headers
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect();
 
         let target = head.uri.path_and_query().unwrap().as_str();
         let answer = node.call(head.method, target, &headers, body, START).await;

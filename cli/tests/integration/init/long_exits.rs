@@ -14,7 +14,9 @@ fn a_long_list_of_exits_reaches_the_nodes_and_can_be_withdrawn() {
     );
 
     for count in [11_000, 1] {
-        let keys = Vec::from_iter((0..count).map(|number| format!("0xa{number:095x}")));
+        let keys: Vec<_> = (0..count)
+            .map(|number| format!("0xa{number:095x}"))
+            .collect();
         let settings = format!(
             "keys.threshold.exits:\n      - {}\n",
             keys.join("\n      - ")

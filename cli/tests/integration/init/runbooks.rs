@@ -55,7 +55,7 @@ is_refused() {
 
 /// All commands of a job, in their order.
 fn commands(job: &str) -> String {
-    String::from_iter(steps(job).into_iter().map(block))
+    steps(job).into_iter().map(block).collect::<String>()
 }
 
 /// Runs commands while a validator client signs with its own copy of its folder. A duty that it

@@ -314,7 +314,7 @@ pub fn history_until(keys: &[PublicKey], epoch: u64) -> String {
     let root = mainnet().network().genesis_validators_root();
     json!({
         "metadata": {"interchange_format_version": "5", "genesis_validators_root": root},
-        "data": Vec::from_iter(keys.iter().map(entry)),
+        "data": keys.iter().map(entry).collect::<Vec<_>>(),
     })
     .to_string()
 }

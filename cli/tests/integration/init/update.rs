@@ -470,7 +470,9 @@ fn a_restore_remembers_the_address_of_a_host_whose_name_goes_to_a_spare() {
         serde_json::from_str(&site.read("restored/restore.json")).unwrap();
     let members = record["members"].as_array().unwrap().iter();
     assert_eq!(
-        Vec::from_iter(members.map(|it| it["peer_addr"].as_str().unwrap())),
+        members
+            .map(|it| it["peer_addr"].as_str().unwrap())
+            .collect::<Vec<_>>(),
         [
             "10.0.0.1:9001",
             "a:9001",

@@ -217,7 +217,7 @@ pub async fn holders_refuse_rivals(
         let mut rival = attempt(directory, duty);
         member.ask(&mut rival, &holders).await.unwrap();
         assert_eq!(
-            Vec::from_iter(rival.refusals.into_values()),
+            rival.refusals.into_values().collect::<Vec<_>>(),
             [Declined::Slashable(violation); 3]
         );
     }

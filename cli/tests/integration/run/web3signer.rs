@@ -52,7 +52,7 @@ fn paths_in_the_printed_steps_are_quoted() {
 
     assert_eq!(code, 0, "{notes}");
     let commands = notes.split('`').skip(1).step_by(2);
-    let with_path = Vec::from_iter(commands.filter(|command| command.contains(&to)));
+    let with_path: Vec<_> = commands.filter(|command| command.contains(&to)).collect();
     assert!(with_path.len() > 1, "{notes}");
     for command in with_path {
         let quoted = command.matches(&format!("'{to}")).count();

@@ -198,7 +198,7 @@ impl ShareHolder {
         justified: Option<Epoch>,
     ) -> Result<(), OrderRefusal> {
         let mut records = self.watermarks.shares.lock();
-        for key in Vec::from_iter(records.keys_after(None)) {
+        for key in records.keys_after(None).collect::<Vec<_>>() {
             let mut record = records.record(&key);
             let before = record.clone();
             record.correct_floor(holder, at_ms, justified)?;

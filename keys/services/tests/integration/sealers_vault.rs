@@ -409,7 +409,7 @@ async fn a_token_that_may_not_look_itself_up_is_renewed() {
     );
     let create =
         "token create -policy=signer -policy=renews -no-default-policy -period=20s -orphan";
-    let periodic = bao.field("token", &Vec::from_iter(create.split(' ')));
+    let periodic = bao.field("token", &create.split(' ').collect::<Vec<_>>());
     let sealer = connect(&bao, token(&bao, &periodic), "signer");
 
     // The first renewal only stands in for the lookup.

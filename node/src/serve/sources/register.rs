@@ -165,11 +165,10 @@ impl Register {
         signer.withhold_here(absent.clone());
 
         signer.cluster().read(|state| {
-            Vec::from_iter(
-                absent
-                    .into_keys()
-                    .filter(|key| signer.withholds(state, key)),
-            )
+            absent
+                .into_keys()
+                .filter(|key| signer.withholds(state, key))
+                .collect::<Vec<_>>()
         })
     }
 }

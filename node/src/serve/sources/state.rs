@@ -328,7 +328,10 @@ mod tests {
             let wanted = ["v1", "v10", "junk", "a.yaml", "new"]
                 .into_iter()
                 .filter(|name| !settled.contains(*name));
-            assert_eq!(Vec::from_iter(wanted), ["v10", "a.yaml", "new"]);
+            assert_eq!(
+                wanted.into_iter().collect::<Vec<_>>(),
+                ["v10", "a.yaml", "new"]
+            );
             assert_eq!(source.due_in, Some(pause));
             source.record(Reading {
                 unreadable: Some(failed("the store", true)),

@@ -37,8 +37,11 @@ pub async fn export(
 
     let mut doubts = Vec::new();
     let file = agreed_history(&holders, selection).await?.take(&mut doubts);
-    let mut histories =
-        BTreeMap::from_iter(file.reduce().into_iter().map(|it| (it.public_key, it)));
+    let mut histories: BTreeMap<_, _> = file
+        .reduce()
+        .into_iter()
+        .map(|it| (it.public_key, it))
+        .collect();
     let census = match selection {
         KeySelection::All => holders.census(histories.keys().copied()).await,
         KeySelection::These(keys) => holders.census_of(keys.iter().copied()).await,
@@ -238,12 +241,12 @@ pub async fn raise(
             KeySelection::These(keys) => Checked::sure(keys.iter().copied().collect()),
             KeySelection::All => all_keys(&holders, &raised).await?,
         };
-        let histories = Vec::from_iter(
-            keys.as_ref()
-                .despite_doubts("they are returned with the result")
-                .iter()
-                .map(|key| as_history(*key, marks)),
-        );
+        let histories: Vec<_> = keys
+            .as_ref()
+            .despite_doubts("they are returned with the result")
+            .iter()
+            .map(|key| as_history(*key, marks))
+            .collect();
         holders.raise(&histories, allow_future).await?;
         keys.certain().map(drop)
     };

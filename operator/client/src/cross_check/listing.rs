@@ -115,8 +115,11 @@ impl KeyList {
             }
         }
 
-        let mut open_on =
-            BTreeMap::from_iter(self.data.drain(..).map(|it| (it.pubkey, it.open_on)));
+        let mut open_on: BTreeMap<_, _> = self
+            .data
+            .drain(..)
+            .map(|it| (it.pubkey, it.open_on))
+            .collect();
         let keys = view.select(KeyView::may_sign_here).into_iter();
         self.data.extend(keys.map(|key| ListedKey {
             open_on: open_on.remove(&key).unwrap_or_default(),

@@ -34,7 +34,7 @@ impl Holders<'_> {
             return census;
         }
 
-        let mut keys = BTreeSet::from_iter(named);
+        let mut keys: BTreeSet<_> = named.into_iter().collect();
         let lists = join_all(self.listed.iter().map(HolderClient::list)).await;
         for (position, list) in lists.into_iter().enumerate() {
             match list {
@@ -54,14 +54,14 @@ impl Holders<'_> {
             ..Census::default()
         };
         if !census.is_forbidden() {
-            self.add_reports(&mut census, BTreeSet::from_iter(keys))
+            self.add_reports(&mut census, keys.into_iter().collect::<BTreeSet<_>>())
                 .await;
         }
         census
     }
 
     async fn add_reports(&self, census: &mut Census, keys: BTreeSet<PublicKey>) {
-        for batch in Vec::from_iter(keys).chunks(ORDER_KEYS_MAX) {
+        for batch in keys.into_iter().collect::<Vec<_>>().chunks(ORDER_KEYS_MAX) {
             let answers = self.inspect(batch, false).await;
             for (index, key) in batch.iter().enumerate() {
                 census.keys.insert(*key, answers.reports(index));

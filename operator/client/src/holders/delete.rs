@@ -55,7 +55,11 @@ impl Holders<'_> {
         }
 
         let mut outcomes = self.stop_for_deletion(keys).await?;
-        let stopped = Vec::from_iter(outcomes.keys().filter(|key| outcomes[key].is_ok()).copied());
+        let stopped: Vec<_> = outcomes
+            .keys()
+            .filter(|key| outcomes[key].is_ok())
+            .copied()
+            .collect();
         let listed = self.listed_before(&outcomes).await;
         let logged = retry(ELECTION_PATIENCE, CallError::is_transient, || {
             self.delete_from_log(&stopped)
@@ -151,8 +155,12 @@ impl Holders<'_> {
         keys: &[PublicKey],
     ) -> Result<BTreeMap<PublicKey, Result<Stopped, String>>, CallError> {
         let mut outcomes = BTreeMap::new();
-        let distinct = BTreeSet::from_iter(keys.iter().copied());
-        for batch in Vec::from_iter(distinct).chunks(ORDER_KEYS_MAX) {
+        let distinct: BTreeSet<_> = keys.iter().copied().collect();
+        for batch in distinct
+            .into_iter()
+            .collect::<Vec<_>>()
+            .chunks(ORDER_KEYS_MAX)
+        {
             let before = self.inspect(batch, false).await;
             let answers = self.order_all(stop_order(new_stop()?, batch, false)).await;
 
@@ -258,7 +266,7 @@ impl Stopped {
                 it.max_source_epoch, it.max_target_epoch
             )
         });
-        let record = Vec::from_iter(block.into_iter().chain(vote)).join(", ");
+        let record = block.into_iter().chain(vote).collect::<Vec<_>>().join(", ");
         let advice = if self.has_records() {
             "The history of `keys delete` has the holders' values instead, which cover all that they \
              have signed. Repeating the command changes nothing. The next signer can use this history, \

@@ -108,7 +108,7 @@ impl Holders<'_> {
         secrets: &[&SecretKey],
         terms: ImportTerms<'_>,
     ) -> Result<Vec<KeyStatus>, CallError> {
-        let keys = Vec::from_iter(secrets.iter().map(|secret| secret.public_key()));
+        let keys: Vec<_> = secrets.iter().map(|secret| secret.public_key()).collect();
         let mut plan = self.plan(&keys, terms, true).await?;
         if let Some(pause) = plan.pause {
             tokio::time::sleep(pause).await;
@@ -161,7 +161,7 @@ impl Holders<'_> {
             is_transient: error.is_transient(),
         })?;
 
-        let mut statuses = BTreeMap::from_iter(dealt.into_iter().zip(recorded));
+        let mut statuses: BTreeMap<_, _> = dealt.into_iter().zip(recorded).collect();
         statuses.extend(
             failures
                 .into_iter()
@@ -282,7 +282,11 @@ impl Holders<'_> {
         let failures = objectors.into_iter().map(|(key, reasons)| {
             (
                 key,
-                Vec::from_iter(reasons.into_iter().map(describe)).join("; "),
+                reasons
+                    .into_iter()
+                    .map(describe)
+                    .collect::<Vec<_>>()
+                    .join("; "),
             )
         });
         Ok(failures.collect())
@@ -300,7 +304,7 @@ impl Holders<'_> {
 
         let file = terms.history.map(parse_history).transpose()?;
         let histories = file.iter().flat_map(|it| it.reduce());
-        let mut histories = BTreeMap::from_iter(histories.map(|it| (it.public_key, it)));
+        let mut histories: BTreeMap<_, _> = histories.map(|it| (it.public_key, it)).collect();
 
         // A node's refusal must come before the shares are out.
         let mut failures = self.objections_of_log(&keys, terms).await?;
@@ -350,7 +354,7 @@ impl Holders<'_> {
 
     /// A holder that took a new id for each attempt would fill the others' records with sets.
     fn check_same_ids(&self, answers: &Answers) -> Result<(), CallError> {
-        let ids = Vec::from_iter(answers.received().map(|it| it.holder.id));
+        let ids: Vec<_> = answers.received().map(|it| it.holder.id).collect();
         let first = self.cluster.holder_ids.get_or_init(|| ids.clone());
         match self.names().zip(&ids).find(|(_, id)| !first.contains(id)) {
             Some((name, _)) => Err(refusal(format!(
@@ -385,7 +389,7 @@ impl Holders<'_> {
                 let report = reports[*position].as_ref();
                 report.is_some_and(|it| it.record.deleted_at_ms().is_some())
             };
-            let witnesses = Vec::from_iter((0..reports.len()).filter(has_deletion));
+            let witnesses: Vec<_> = (0..reports.len()).filter(has_deletion).collect();
             return Err(format!(
                 "{DELETED} (according to {})",
                 answers.names(&witnesses)

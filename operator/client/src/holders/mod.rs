@@ -133,7 +133,11 @@ impl Holders<'_> {
         let answers = join_all(calls.map(|(holder, order)| holder.order(order))).await;
 
         // Otherwise one disk, or one liar, would count twice.
-        let ids = Vec::from_iter(answers.iter().flatten().map(|answer| answer.holder.id));
+        let ids: Vec<_> = answers
+            .iter()
+            .flatten()
+            .map(|answer| answer.holder.id)
+            .collect();
         let check_id = |answer: OrderAnswer| {
             if ids.iter().filter(|id| **id == answer.holder.id).count() > 1 {
                 let reason = "another holder has the same id; replace the host that is a copy";
@@ -197,7 +201,7 @@ impl Answers {
 
     /// The answers, if there are this many.
     pub fn at_least(&self, needed: usize) -> Result<Vec<&OrderAnswer>, CallError> {
-        let answers = Vec::from_iter(self.received());
+        let answers: Vec<_> = self.received().collect();
         if answers.len() >= needed {
             return Ok(answers);
         }
@@ -215,7 +219,7 @@ impl Answers {
 
     /// The stop of an import among these holders.
     fn new_import_stop(&self) -> Result<Stop, CallError> {
-        let ids = Vec::from_iter(self.all()?.iter().map(|answer| answer.holder.id));
+        let ids: Vec<_> = self.all()?.iter().map(|answer| answer.holder.id).collect();
         let next = HolderSet::try_from(ids).map_err(|error| refusal(error.to_string()))?;
         Ok(Stop {
             next: Some(next),
@@ -254,7 +258,11 @@ impl Answers {
     }
 
     pub(crate) fn names(&self, positions: &[usize]) -> String {
-        Vec::from_iter(positions.iter().map(|it| self.0[*it].0.as_str())).join(", ")
+        positions
+            .iter()
+            .map(|it| self.0[*it].0.as_str())
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     fn describe(&self, index: usize, obstacle: &Obstacle) -> String {
@@ -323,7 +331,7 @@ mod tests {
 
     fn read(names: &str, scheme: &str) -> Result<Vec<ListedHolder>, String> {
         let holder = |name| json!({"name": name, "url": format!("{scheme}://{name}:9000")});
-        let list = json!({"holders": Vec::from_iter(names.split(' ').map(holder))});
+        let list = json!({"holders": names.split(' ').map(holder).collect::<Vec<_>>()});
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, list.to_string()).unwrap();
         read_list(file.path())

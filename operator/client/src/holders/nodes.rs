@@ -205,7 +205,7 @@ impl<T> NodeAnswers<T> {
 
     /// What two nodes say, or else the only one that has answered; see [`Self::doubt`].
     pub fn agree_on<V: Clone + PartialEq>(&self, part: impl Fn(&T) -> V) -> Result<V, CallError> {
-        match Vec::from_iter(self.values().map(part)).as_slice() {
+        match self.values().map(part).collect::<Vec<_>>().as_slice() {
             [only] => Ok(only.clone()),
             several => confirmed(several).ok_or_else(|| self.unconfirmed(&self.claim())),
         }
@@ -219,7 +219,7 @@ impl<T> NodeAnswers<T> {
         let Agreement {
             entries,
             unconfirmed,
-        } = Agreement::of(&Vec::from_iter(self.values().map(table)));
+        } = Agreement::of(&self.values().map(table).collect::<Vec<_>>());
         if unconfirmed.is_empty() {
             return (entries, self.doubt());
         }
@@ -227,17 +227,20 @@ impl<T> NodeAnswers<T> {
     }
 
     fn claim(&self) -> String {
-        let names = Vec::from_iter(self.received.iter().map(|(name, _)| name.as_str()));
+        let names: Vec<_> = self
+            .received
+            .iter()
+            .map(|(name, _)| name.as_str())
+            .collect();
         format!("what {} has answered", names.join(" or "))
     }
 
     fn unconfirmed(&self, claim: &str) -> CallError {
         let failures = self.failures.iter();
-        let reasons = String::from_iter(
-            failures
-                .clone()
-                .map(|(name, error)| format!("; {name}: {}", one_line(error))),
-        );
+        let reasons: String = failures
+            .clone()
+            .map(|(name, error)| format!("; {name}: {}", one_line(error)))
+            .collect();
         CallError::Holders {
             reason: format!(
                 "no two nodes confirm {claim}{reasons}. Repeat the command while all nodes run, and \

@@ -29,7 +29,7 @@ impl Holders<'_> {
         histories: &[HistoryImport],
         allow_future: bool,
     ) -> Result<(), CallError> {
-        let keys = Vec::from_iter(histories.iter().map(|it| it.public_key));
+        let keys: Vec<_> = histories.iter().map(|it| it.public_key).collect();
         let before = self.inspect(&keys, false).await;
         let is_allowed =
             |index| allow_future || may_raise(&before.reports(index), &histories[index]);
@@ -113,7 +113,11 @@ impl Holders<'_> {
 }
 
 fn not_enforced(what: &str, answers: &Answers) -> CallError {
-    let failures = String::from_iter(answers.failures(None).iter().map(|it| format!("; {it}")));
+    let failures: String = answers
+        .failures(None)
+        .iter()
+        .map(|it| format!("; {it}"))
+        .collect();
     refusal(format!(
         "too few holders have taken {what}, so an intruder could get a rival signed. \
          Repeat the command as an operator while all hosts run this version{failures}"

@@ -86,13 +86,12 @@ fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
             .any(|it| is_host_of(it, node) && !it.is_forbidden)
     });
 
-    let mut findings = Vec::from_iter(find_dispute(view));
+    let mut findings: Vec<_> = find_dispute(view).into_iter().collect();
     findings.extend(find_key_without_spare(view, vouched_for.len()));
-    let mut doubts = Vec::from_iter(
-        silent
-            .iter()
-            .map(|it| format!("No holder answers for node {}", it.id)),
-    );
+    let mut doubts: Vec<_> = silent
+        .iter()
+        .map(|it| format!("No holder answers for node {}", it.id))
+        .collect();
     doubts.extend(view.doubts());
     if !doubts.is_empty() {
         let level = if silent.is_empty() {

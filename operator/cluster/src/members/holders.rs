@@ -75,7 +75,7 @@ pub(super) async fn check_enough_remain(
         let ids = status
             .reports()
             .flat_map(|it| it.voters.iter().chain(&it.learners));
-        BTreeSet::from_iter(ids.copied())
+        ids.copied().collect::<BTreeSet<_>>()
     };
     let mut staying = cross_check::fact(client, members)
         .await?
@@ -87,7 +87,7 @@ pub(super) async fn check_enough_remain(
             .node
             .is_some_and(|it| staying.contains(&it))
     };
-    let positions = Vec::from_iter((0..hosts.len()).filter(stays));
+    let positions: Vec<_> = (0..hosts.len()).filter(stays).collect();
 
     match view.select(|key| key.needs_others_than(&positions)).first() {
         Some(&key) => Err(TooFewHolders::Needed {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 pub(super) fn flags_of_script(line: &str) -> RememberedFlags {
     let (quoted, ignored) = line.split_once("--ignore-disk").unwrap_or((line, ""));
     let words = quoted.trim().trim_matches('\'').split("' '");
-    let words = Vec::from_iter(words.map(|it| it.replace("'\\''", "'")));
+    let words: Vec<_> = words.map(|it| it.replace("'\\''", "'")).collect();
     let values = |flag: &'static str| {
         words
             .windows(2)

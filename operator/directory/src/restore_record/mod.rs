@@ -203,7 +203,10 @@ mod tests {
         write_file(&dir.join(STARTED), &flags).unwrap();
         assert_eq!(next().deleted_since(restored), [key].into());
         assert_eq!(next().flags.policy, Some("/it's".into()));
-        assert_eq!(Vec::from_iter(next().flags.ignored_disks), ["a", "b"]);
+        assert_eq!(
+            next().flags.ignored_disks.into_iter().collect::<Vec<_>>(),
+            ["a", "b"]
+        );
 
         let later = PublicKey([8; 48]);
         Record::add_deleted(dir, &[key, later]).unwrap();

@@ -52,7 +52,7 @@ pub fn admits_peer(text: &str, address: IpAddr) -> bool {
 /// A configuration that cannot be parsed counts as empty.
 pub fn changes(installed: &str, wanted: &str) -> Vec<Change> {
     let [from, to] = [installed, wanted].map(|text| values(text).unwrap_or_default());
-    let mut names = BTreeSet::from_iter(from.keys().chain(to.keys()));
+    let mut names: BTreeSet<_> = from.keys().chain(to.keys()).collect();
     names.retain(|name| from.get(*name) != to.get(*name));
     // An empty list may be written or left out.
     names.retain(|name| *name != EXITS || exits::list_in(installed) != exits::list_in(wanted));
@@ -108,7 +108,10 @@ mod tests {
                       archive.postgres.url: postgres://me:sesame@db/x\n";
 
         assert_eq!(
-            Vec::from_iter(changes(installed, wanted).iter().map(Change::to_string)),
+            changes(installed, wanted)
+                .iter()
+                .map(Change::to_string)
+                .collect::<Vec<_>>(),
             [
                 "archive.postgres.password: (hidden) -> (not set)",
                 "archive.postgres.url: (not set) -> (hidden)",

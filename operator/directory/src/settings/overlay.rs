@@ -60,14 +60,20 @@ impl Overlay {
         let mut leaves = Vec::new();
         collect_leaves(entries(&self.tree).to_vec(), "", &mut leaves);
         leaves.retain(|(_, leaf)| leaf.value == Value::Null);
-        Vec::from_iter(leaves.into_iter().map(|(path, leaf)| (path, leaf.line)))
+        leaves
+            .into_iter()
+            .map(|(path, leaf)| (path, leaf.line))
+            .collect::<Vec<_>>()
     }
 
     /// Each setting's value as text, for comparisons that ignore layout and comments.
     pub fn values(&self) -> BTreeMap<String, String> {
         let mut leaves = Vec::new();
         collect_leaves(entries(&self.tree).to_vec(), "", &mut leaves);
-        BTreeMap::from_iter(leaves.into_iter().map(|(path, leaf)| (path, flow(&leaf))))
+        leaves
+            .into_iter()
+            .map(|(path, leaf)| (path, flow(&leaf)))
+            .collect::<BTreeMap<_, _>>()
     }
 
     /// Writes the settings into a generated configuration. Only the lines that they concern change,
@@ -138,12 +144,15 @@ fn flow(tree: &Tree) -> String {
         Value::Null => "null".to_owned(),
         Value::Text(text) if needs_no_quotes(text) => text.clone(),
         Value::Text(text) => serde_json::Value::from(text.as_str()).to_string(),
-        Value::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(flow)).join(", ")),
+        Value::List(items) => format!(
+            "[{}]",
+            items.iter().map(flow).collect::<Vec<_>>().join(", ")
+        ),
         Value::Map(entries) => {
             let pairs = entries
                 .iter()
                 .map(|(name, value)| format!("{name}: {}", flow(value)));
-            format!("{{{}}}", Vec::from_iter(pairs).join(", "))
+            format!("{{{}}}", pairs.into_iter().collect::<Vec<_>>().join(", "))
         }
     }
 }
@@ -211,8 +220,12 @@ mod tests {
             ),
             ("keys.sealer.local.key-file: k\nkeys.sealer.local:", true),
         ] {
-            let lines = Vec::from_iter(overlay(text).conflicts.iter().map(|it| it.line));
-            assert_eq!(lines, Vec::from_iter(is_conflict.then_some(2)), "{text}");
+            let lines: Vec<_> = overlay(text).conflicts.iter().map(|it| it.line).collect();
+            assert_eq!(
+                lines,
+                is_conflict.then_some(2).into_iter().collect::<Vec<_>>(),
+                "{text}"
+            );
         }
     }
 }

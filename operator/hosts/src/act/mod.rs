@@ -325,14 +325,19 @@ impl Actor<'_> {
         let name = service.own_file(revisions::FILE);
         let revisions = self.goal.revisions.to_string();
         // No file arrives before its revision, and going back to former settings keeps that.
-        let mut all =
-            Vec::from_iter((task != "try").then_some((name.as_str(), revisions.as_bytes())));
+        let mut all: Vec<_> = (task != "try")
+            .then_some((name.as_str(), revisions.as_bytes()))
+            .into_iter()
+            .collect();
         all.extend(files);
         // A host counts as installed once it has its settings.
         all.sort_by_key(|(name, _)| *name == NODE_SETTINGS);
 
         // The names are for the log of `sudo`.
-        let words = Vec::from_iter([task].into_iter().chain(all.iter().map(|(name, _)| *name)));
+        let words: Vec<_> = [task]
+            .into_iter()
+            .chain(all.iter().map(|(name, _)| *name))
+            .collect();
         let entries: Vec<_> = all
             .iter()
             .map(|&(name, content)| Entry {

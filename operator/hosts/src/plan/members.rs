@@ -26,9 +26,13 @@ impl Planner<'_> {
             return Ok(false);
         }
 
-        let founders = Vec::from_iter(goal.nodes.iter().map(|Node { id, .. }| {
-            Founder::of(*id, self.occupant(*id), cluster.waiting.contains(id))
-        }));
+        let founders: Vec<_> = goal
+            .nodes
+            .iter()
+            .map(|Node { id, .. }| {
+                Founder::of(*id, self.occupant(*id), cluster.waiting.contains(id))
+            })
+            .collect();
         if !hosts::may_form(goal.formation, self.options.form, &founders) {
             // Nodes whose certificates have expired say nothing until they have their new files.
             if founders.contains(&Founder::Silent) {
@@ -93,7 +97,9 @@ impl Planner<'_> {
         self.check_members()?;
 
         let nodes = self.goal.nodes.iter();
-        let mut joining = Vec::from_iter(nodes.filter(|it| !self.capacity.voters.contains(&it.id)));
+        let mut joining: Vec<_> = nodes
+            .filter(|it| !self.capacity.voters.contains(&it.id))
+            .collect();
         // Each replacement of a dead node makes the next change safer.
         joining.sort_by_key(|node| {
             self.predecessor(node)
@@ -200,7 +206,7 @@ impl Planner<'_> {
         }
 
         // A holder without shares may answer without being ready.
-        let holders = BTreeSet::from_iter(self.goal.nodes.iter().map(|node| node.id));
+        let holders: BTreeSet<_> = self.goal.nodes.iter().map(|node| node.id).collect();
         let is_away =
             |id: &&u64| !self.capacity.ready.contains(id) && !cluster.answering.contains(id);
         if let Some(id) = holders.iter().find(is_away) {
@@ -257,7 +263,7 @@ impl Planner<'_> {
     /// The dismissed members that no step has taken out yet, those that do not serve first.
     fn leaving_members(&self) -> Vec<u64> {
         let cluster = &self.facts.cluster;
-        let mut leaving = Vec::from_iter(self.goal.dismissed.keys().copied());
+        let mut leaving: Vec<_> = self.goal.dismissed.keys().copied().collect();
         leaving.retain(|id| {
             let is_replaced = self.goal.nodes.iter().any(|it| it.replaces.contains(id));
             cluster.members.contains_key(id)
@@ -270,7 +276,10 @@ impl Planner<'_> {
 
     /// Removes the leaving members that are of no use to the joins, or in their way.
     fn make_room(&mut self, joining: &[&Node]) -> Result<(), Refusal> {
-        let replaced = Vec::from_iter(joining.iter().filter_map(|node| self.predecessor(node)));
+        let replaced: Vec<_> = joining
+            .iter()
+            .filter_map(|node| self.predecessor(node))
+            .collect();
         let added = joining.len() - replaced.len();
         for id in self.leaving_members() {
             let voters = &self.capacity.voters;

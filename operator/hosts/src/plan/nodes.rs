@@ -117,7 +117,7 @@ impl<'a> Planner<'a> {
 
     pub(super) fn do_most_hosts_answer(&self) -> bool {
         let ids = self.goal.nodes.iter().map(|node| node.id);
-        let members = Vec::from_iter(ids.filter(|id| self.may_be_member(*id)));
+        let members: Vec<_> = ids.filter(|id| self.may_be_member(*id)).collect();
         let reached = members.iter().filter(|id| self.found(**id).is_some());
         excludes_other_runs(reached.count(), members.len())
     }

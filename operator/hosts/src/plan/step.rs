@@ -175,7 +175,7 @@ impl Step {
             Action::Form => ("form", "form a new cluster".to_owned()),
             Action::Add(id) => ("add", format!("let node {id} join")),
             Action::Promote(ids) => {
-                let nodes = Vec::from_iter(ids.iter().map(|id| format!("node {id}")));
+                let nodes: Vec<_> = ids.iter().map(|id| format!("node {id}")).collect();
                 ("promote", format!("let {} vote", nodes.join(" and ")))
             }
             Action::Replace { old, new } => ("replace", format!("let node {new} join in the place of node {old}")),

@@ -109,7 +109,7 @@ impl Sender<'_> {
 
     /// Returns a status for each key of the batch.
     async fn send_batch(&self, batch: &[OpenedKey]) -> Result<Vec<KeyStatus>> {
-        let keys = Vec::from_iter(batch.iter().map(|opened| opened.public_key));
+        let keys: Vec<_> = batch.iter().map(|opened| opened.public_key).collect();
         self.importer.refresh_justified().await?;
         if self.importer.splits_whole_keys {
             self.importer.pass_history_to_holders(&keys).await?;
@@ -117,7 +117,12 @@ impl Sender<'_> {
 
         let secrets: Vec<&SecretKey> = batch.iter().map(|opened| &opened.secret).collect();
         let interchange = self.history.map(|history| history.interchange_for(&keys));
-        let accept = Vec::from_iter(self.accept.iter().filter(|key| keys.contains(key)).copied());
+        let accept: Vec<_> = self
+            .accept
+            .iter()
+            .filter(|key| keys.contains(key))
+            .copied()
+            .collect();
         Ok(self
             .importer
             .send(&secrets, interchange.as_deref(), &accept)

@@ -67,7 +67,7 @@ impl std::fmt::Display for SendError {
         match self {
             Self::Call(error) => formatter.write_str(&one_line(error)),
             Self::Refused { reasons, .. } => {
-                formatter.write_str(&Vec::from_iter(reasons.clone()).join("; "))
+                formatter.write_str(&reasons.clone().into_iter().collect::<Vec<_>>().join("; "))
             }
             Self::Down(reason) => formatter.write_str(reason),
         }

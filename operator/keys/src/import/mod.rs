@@ -111,7 +111,11 @@ pub async fn import(
     }
     let mut importer = connect(request, client, console).await?;
     let gathered = source::gather(&supply.sources, LoosePermissions::Warn).await;
-    let offered = Vec::from_iter(gathered.candidates.iter().filter_map(|it| it.public_key));
+    let offered: Vec<_> = gathered
+        .candidates
+        .iter()
+        .filter_map(|it| it.public_key)
+        .collect();
 
     let mut report = ImportReport::default();
     report.warnings = describe_unread_files(request, &gathered.leftovers);
@@ -160,7 +164,7 @@ pub async fn import(
         history,
         accept: &request.accept,
     };
-    let to_send = Vec::from_iter(opening.named.keys().copied());
+    let to_send: Vec<_> = opening.named.keys().copied().collect();
     let pausing = selection.pausing_count();
     if pausing > 0 {
         console.tell(Event::NewShares(pausing));
@@ -336,7 +340,7 @@ async fn send(
         transfer.await
     };
 
-    let mut outcomes = Vec::from_iter(unsent.into_iter().map(|it| selection.explain(it)));
+    let mut outcomes: Vec<_> = unsent.into_iter().map(|it| selection.explain(it)).collect();
     let unsent_keys = outcomes
         .iter()
         .filter(|outcome| outcome.status != SKIPPED)
@@ -358,7 +362,10 @@ fn conclude(
     selection: &Selection,
     console: &dyn Console,
 ) {
-    let found = BTreeSet::from_iter(outcomes.iter().filter_map(|outcome| outcome.pubkey));
+    let found: BTreeSet<_> = outcomes
+        .iter()
+        .filter_map(|outcome| outcome.pubkey)
+        .collect();
     for key in sender.accept.iter().filter(|key| !found.contains(key)) {
         console.tell(Event::AcceptedUnknownKey(*key));
     }

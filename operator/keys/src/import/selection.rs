@@ -221,7 +221,10 @@ impl Selection {
         &self,
         outcomes: &[KeyOutcome],
     ) -> (Vec<KeyOutcome>, Vec<String>) {
-        let found = &BTreeSet::from_iter(outcomes.iter().filter_map(|it| it.pubkey));
+        let found = &outcomes
+            .iter()
+            .filter_map(|it| it.pubkey)
+            .collect::<BTreeSet<_>>();
         let mut errors = BTreeMap::new();
         let mut warnings = Vec::new();
         match &self.scope {
@@ -271,7 +274,7 @@ impl Selection {
         let dealt = outcomes
             .iter()
             .filter(|it| matches!(it.status, "imported" | DUPLICATE));
-        let dealt = BTreeSet::from_iter(dealt.filter_map(|it| it.pubkey));
+        let dealt: BTreeSet<_> = dealt.filter_map(|it| it.pubkey).collect();
         let strays = self.strays.iter().filter(|(key, _)| !dealt.contains(key));
         warnings.extend(strays.map(|(key, reason)| format!("{key}: {reason}")));
         let errors = errors

@@ -31,7 +31,7 @@ fn an_import_needs_every_holder_and_a_deletion_the_threshold() {
         reports[spare] = None;
         assert_eq!(
             check_deletion(&reports, KEY, true),
-            too_few(&Vec::from_iter(0..=spare), &[])
+            too_few(&(0..=spare).collect::<Vec<_>>(), &[])
         );
     }
 }
@@ -45,7 +45,7 @@ fn replacing_more_than_the_spare_holders_needs_the_waiver() {
             reports[usize::from(position)] = Some(new_report(holder(holders + position)));
         }
 
-        let named_by = Vec::from_iter((spare + 1..holders).map(usize::from));
+        let named_by: Vec<_> = (spare + 1..holders).map(usize::from).collect();
         let refusal = Err(Obstacle::OtherHolders { named_by });
         assert_eq!(check_import(&reports, &nothing(), false), refusal);
         assert_eq!(check_deletion(&reports, KEY, false), refusal);
@@ -126,7 +126,9 @@ fn watermarks_beyond_the_floor_count_only_if_somebody_else_accounts_for_them() {
 
 #[test]
 fn a_floor_beyond_the_other_clocks_is_exported_up_to_them() {
-    let mut reports = Vec::from_iter((0..4).map(|number| Some(new_report(holder(number)))));
+    let mut reports: Vec<_> = (0..4)
+        .map(|number| Some(new_report(holder(number))))
+        .collect();
     assert_eq!(check_deletion(&reports, KEY, false), Ok(nothing()));
 
     let fast = Holder {

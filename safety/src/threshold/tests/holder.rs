@@ -98,7 +98,10 @@ fn a_full_record_refuses_only_a_new_set_without_the_waiver() {
 
     let new = import(NOW_MS, 0..5);
     assert_refused(&full, &new, NO_WAIVERS, OrderRefusal::TooManySets);
-    assert_eq!(sets_after(&new, waiver), BTreeSet::from_iter(new.next));
+    assert_eq!(
+        sets_after(&new, waiver),
+        new.next.into_iter().collect::<BTreeSet<_>>()
+    );
 }
 
 #[test]
@@ -107,7 +110,10 @@ fn a_share_is_accepted_once_and_only_after_its_own_stop() {
     let new = import(NOW_MS + 1, 0..5);
     let mut report = after(holder(0), &old);
     follow(&mut report, &new, &FLOOR.as_import(KEY));
-    assert_eq!(report.record.sets, BTreeSet::from_iter(new.next.clone()));
+    assert_eq!(
+        report.record.sets,
+        new.next.clone().into_iter().collect::<BTreeSet<_>>()
+    );
     assert_eq!(report.watermarks.as_import(KEY), FLOOR.as_import(KEY));
 
     let before = report.clone();

@@ -65,7 +65,7 @@ const fn deletion(at_ms: u64) -> Stop {
 }
 
 fn import(at_ms: u64, holders: impl IntoIterator<Item = u8>) -> Stop {
-    let ids = Vec::from_iter(holders.into_iter().map(id));
+    let ids: Vec<_> = holders.into_iter().map(id).collect();
     Stop {
         next: Some(ids.try_into().unwrap()),
         ..deletion(at_ms)
@@ -104,7 +104,9 @@ fn after(holder: Holder, order: &Stop) -> Report {
 
 fn dealt(holders: u8) -> Vec<Option<Report>> {
     let order = import(NOW_MS, 0..holders);
-    Vec::from_iter((0..holders).map(|number| Some(after(holder(number), &order))))
+    (0..holders)
+        .map(|number| Some(after(holder(number), &order)))
+        .collect::<Vec<_>>()
 }
 
 fn edit(reports: &mut [Option<Report>], position: usize) -> &mut Report {

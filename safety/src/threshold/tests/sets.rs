@@ -6,13 +6,16 @@ use serde::de::value::Error;
 
 #[test]
 fn the_threshold_is_two_thirds_rounded_up() {
-    assert_eq!(Vec::from_iter(HOLDERS.map(threshold)), [2, 3, 4, 4, 5]);
+    assert_eq!(HOLDERS.map(threshold).collect::<Vec<_>>(), [2, 3, 4, 4, 5]);
 }
 
 #[test]
 fn a_set_decodes_only_from_three_to_seven_different_ids() {
     let decode = |numbers: &[u8]| {
-        let ids = Vec::from_iter(numbers.iter().map(|number| id(*number).to_string()));
+        let ids: Vec<_> = numbers
+            .iter()
+            .map(|number| id(*number).to_string())
+            .collect();
         HolderSet::deserialize(ids.into_deserializer()).map_err(|error: Error| error.to_string())
     };
 

@@ -185,7 +185,7 @@ impl World {
             return vec![reports];
         }
 
-        let ids = Vec::from_iter(members(list).map(|host| self.hosts[host].id));
+        let ids: Vec<_> = members(list).map(|host| self.hosts[host].id).collect();
         let import = Stop {
             next: HolderSet::try_from(ids).ok(),
             ..Stop::EARLIER_DELETION

@@ -352,7 +352,7 @@ impl World {
             None if host == LIAR => lie.report(self.true_ms),
             answer => answer.map(|report| Report::clone(report)),
         });
-        let mut reports = Vec::from_iter(reports);
+        let mut reports: Vec<_> = reports.into_iter().collect();
         if plan.kind == Kind::Raise {
             self.awaits_history = !command.is_history_taken(scenario, reports);
             Arc::make_mut(&mut self.commands[index]).phase = Phase::Ended;

@@ -156,7 +156,7 @@ impl World {
 fn forge_share(reports: &mut [Option<Report>], order: &Stop) {
     let ids = reports.iter().flatten().map(|report| report.holder.id);
     let forged = Stop {
-        next: HolderSet::try_from(Vec::from_iter(ids)).ok(),
+        next: HolderSet::try_from(ids.into_iter().collect::<Vec<_>>()).ok(),
         ..*order
     };
 

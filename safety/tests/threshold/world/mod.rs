@@ -164,9 +164,15 @@ impl World {
 
     /// What a reader of a counterexample needs beside its steps.
     pub fn setting(&self) -> String {
-        let lists = self.lists.iter().map(|list| Vec::from_iter(members(*list)));
+        let lists = self
+            .lists
+            .iter()
+            .map(|list| members(*list).collect::<Vec<_>>());
         let rivals = self.messages.each_ref().map(|message| message.duty);
-        format!("lists {:?}, rivals {rivals:?}", Vec::from_iter(lists))
+        format!(
+            "lists {:?}, rivals {rivals:?}",
+            lists.into_iter().collect::<Vec<_>>()
+        )
     }
 
     pub fn actions(&self, scenario: &Scenario, actions: &mut Vec<Action>) {

@@ -160,7 +160,7 @@ impl Liar {
 
 fn key_list(keys: &[PublicKey]) -> Value {
     let entry = |key| json!({"pubkey": key, "data_key": "", "open": true, "shared": true});
-    json!({"data": Vec::from_iter(keys.iter().map(entry))})
+    json!({"data": keys.iter().map(entry).collect::<Vec<_>>()})
 }
 
 fn statuses(keys: &[impl serde::Serialize], status: &str) -> Value {

@@ -532,10 +532,10 @@ impl Intrusion {
     /// Replays the orders that it was given, also with the certificates of two other callers.
     async fn gives_no_orders(&self, token: &str, seen: &[Order]) {
         let site = &self.cluster.site;
-        let orders =
-            Vec::from_iter(seen.iter().filter(|order| {
-                !matches!(order, Order::Inspect { .. }) && !order.keys().is_empty()
-            }));
+        let orders: Vec<_> = seen
+            .iter()
+            .filter(|order| !matches!(order, Order::Inspect { .. }) && !order.keys().is_empty())
+            .collect();
         let headers = [
             (AUTHORIZATION, format!("Bearer {token}").parse().unwrap()),
             (CONTENT_TYPE, "application/json".parse().unwrap()),

@@ -99,7 +99,9 @@ impl Cast {
     /// Makes a new key for each role, and fills the folder `keys`.
     pub async fn set_up(lab: &mut Lab, roles: &[Role]) -> Self {
         let numbers = (lab.used_keys.len()..).take(roles.len() + 1);
-        let mut secrets = Vec::from_iter(numbers.map(|it| interop_secret(it.try_into().unwrap())));
+        let mut secrets: Vec<_> = numbers
+            .map(|it| interop_secret(it.try_into().unwrap()))
+            .collect();
         // Sorted lists then have the roles in the same order in every trial.
         secrets.sort_by_cached_key(SecretKey::public_key);
         let all_roles = roles.iter().copied().chain([Role::Unknown]);
@@ -166,12 +168,14 @@ impl Cast {
             rewrap: true,
         };
         let holders = join_all(PLACES.map(|place| lab.order(place, &inspect))).await;
-        let set = HolderSet::try_from(Vec::from_iter(holders.iter().map(|it| it.holder.id)));
+        let set = HolderSet::try_from(holders.iter().map(|it| it.holder.id).collect::<Vec<_>>());
         let is_due = |role: Role, place| role.was_dealt() && (role, place) != (Role::Short, 4);
         let keys_at = |place| self.select(|role| is_due(role, place));
         let stop = stop(lab, keys_at, Some(set.unwrap())).await;
 
-        let split = Vec::from_iter(secrets.map(|(role, secret)| (role, split(secret, 4).unwrap())));
+        let split: Vec<_> = secrets
+            .map(|(role, secret)| (role, split(secret, 4).unwrap()))
+            .collect();
         for (place, holder) in PLACES.into_iter().zip(holders) {
             let position = usize::from(stop.share_of(holder.holder.id).unwrap().position);
             let due = split.iter().filter(|(role, _)| is_due(*role, place));

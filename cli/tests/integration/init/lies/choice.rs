@@ -71,14 +71,17 @@ impl Choice {
         // The families take turns, or the many edits of single values would crowd out the rest.
         lies.sort_by_cached_key(|lie| hash(self.seed, &name(lie)));
         let mut turns = BTreeMap::new();
-        let mut drawn = Vec::from_iter(lies.into_iter().map(|lie| {
-            let family = family(&lie);
-            let turn = *turns.entry(family).and_modify(|it| *it += 1).or_insert(0);
-            (
-                (turn, hash(self.seed, &format!("{} {family}", scene.name))),
-                lie,
-            )
-        }));
+        let mut drawn: Vec<_> = lies
+            .into_iter()
+            .map(|lie| {
+                let family = family(&lie);
+                let turn = *turns.entry(family).and_modify(|it| *it += 1).or_insert(0);
+                (
+                    (turn, hash(self.seed, &format!("{} {family}", scene.name))),
+                    lie,
+                )
+            })
+            .collect();
         drawn.sort_by_key(|(rank, _)| *rank);
         drawn.into_iter().take(count).map(|(_, lie)| lie).collect()
     }

@@ -45,7 +45,7 @@ impl Exchange {
         let body = unfold(&String::from_utf8_lossy(&response.body), cast);
         Self {
             status: response.status,
-            answer: json!({"headers": Map::from_iter(headers), "body": body}),
+            answer: json!({"headers": headers.into_iter().collect::<Map<_, _>>(), "body": body}),
             ..self
         }
     }
@@ -138,8 +138,9 @@ fn used_fields(value: &Value, depth: usize) -> String {
     let unused = [json!(null), json!(false), json!([])];
     let fields = value.as_object().into_iter().flatten();
     let used = fields.filter(|(_, value)| depth > 0 && !unused.contains(value));
-    let names =
-        Vec::from_iter(used.map(|(name, it)| format!("{name}{}", used_fields(it, depth - 1))));
+    let names: Vec<_> = used
+        .map(|(name, it)| format!("{name}{}", used_fields(it, depth - 1)))
+        .collect();
     if names.is_empty() {
         return String::new();
     }

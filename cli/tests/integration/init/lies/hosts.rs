@@ -84,7 +84,7 @@ impl Lab {
             let said = self.run(line);
             let starts = printed_commands(&said.text).filter(|it| it.starts_with("run "));
             let nodes = starts.map(|it| it.split('/').nth(1).unwrap().to_owned());
-            let nodes = Vec::from_iter(nodes.filter(|it| !self.running.contains(it)));
+            let nodes: Vec<_> = nodes.filter(|it| !self.running.contains(it)).collect();
             if nodes.is_empty() {
                 return said;
             }

@@ -71,7 +71,7 @@ impl Judge<'_> {
 
         let new = after.facts.difference(&before.facts);
         let new = new.filter(|it| it.0 == role && !self.honest.unwrap_or(after).facts.contains(it));
-        let new = Vec::from_iter(new.map(|(_, fact)| fact));
+        let new: Vec<_> = new.map(|(_, fact)| fact).collect();
         require(
             new.is_empty(),
             &format!("has what no honest run gives it: {new:?}"),

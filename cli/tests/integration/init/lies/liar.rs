@@ -58,7 +58,7 @@ pub struct Recording {
 
 impl Recording {
     pub fn new(exchanges: Vec<Exchange>, cast: &Cast) -> Self {
-        let keys = Vec::from_iter(cast.keys.keys().copied().map(placeholder));
+        let keys: Vec<_> = cast.keys.keys().copied().map(placeholder).collect();
         let mut entries = Entries::default();
         exchanges.iter().for_each(|it| entries.learn(it, &keys));
         Self {
@@ -164,12 +164,12 @@ impl Liar {
             .entry(exchange.kind.clone())
             .and_modify(|it| *it += 1)
             .or_default();
-        let recorded = Vec::from_iter(
-            self.honest
-                .exchanges
-                .iter()
-                .filter(|it| it.kind == exchange.kind),
-        );
+        let recorded: Vec<_> = self
+            .honest
+            .exchanges
+            .iter()
+            .filter(|it| it.kind == exchange.kind)
+            .collect();
         let lie = self.lie.as_ref().filter(|lie| {
             lie.scope.covers(&exchange.kind, number) && number < recorded.len() + REPEATS_MAX
         });

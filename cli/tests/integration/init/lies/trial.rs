@@ -327,7 +327,7 @@ impl Trial {
         if self.scene.changes_hosts() {
             return Value::Null;
         }
-        let keys = Vec::from_iter(self.cast.keys.values().map(ToString::to_string));
+        let keys: Vec<_> = self.cast.keys.values().map(ToString::to_string).collect();
         lab.get(
             1,
             &format!("{}?pubkeys={}", path::WATERMARKS, keys.join(",")),

@@ -138,8 +138,9 @@ impl Truth {
         let willing = self.honest(role).filter(|(holder, report)| {
             report.record.check_bounds(holder, duty).is_ok() && allows(report.watermarks, duty)
         });
-        let shares =
-            Vec::from_iter(willing.filter_map(|(holder, it)| it.record.share_of(holder.id)));
+        let shares: Vec<_> = willing
+            .filter_map(|(holder, it)| it.record.share_of(holder.id))
+            .collect();
         shares.iter().any(|share| {
             let alike = shares.iter().filter(|it| it.dealing == share.dealing);
             alike.count() + 1 >= threshold(share.holders.into())
@@ -159,7 +160,9 @@ impl Truth {
     pub fn is_like(&self, other: &Self) -> bool {
         let shares = |truth: &Self| {
             let records = truth.reports.values().flatten().map(|(_, it)| &it.record);
-            Vec::from_iter(records.map(|it| (it.share.is_some(), it.sets.len())))
+            records
+                .map(|it| (it.share.is_some(), it.sets.len()))
+                .collect::<Vec<_>>()
         };
         self.facts == other.facts && shares(self) == shares(other)
     }
@@ -224,17 +227,20 @@ async fn logged_keys(lab: &Lab) -> BTreeMap<PublicKey, bool> {
     let deadline = Deadline::default();
     loop {
         let answers = join_all(PLACES.map(|place| lab.get(place, path::KEYS))).await;
-        let mut lists = BTreeSet::from_iter(answers.iter().map(|answer| {
-            let entries = answer["data"].as_array().unwrap().iter();
-            entries
-                .map(|entry| {
-                    (
-                        from_value::<PublicKey>(entry["pubkey"].clone()).unwrap(),
-                        entry["shared"] == true,
-                    )
-                })
-                .collect::<BTreeMap<_, _>>()
-        }));
+        let mut lists: BTreeSet<_> = answers
+            .iter()
+            .map(|answer| {
+                let entries = answer["data"].as_array().unwrap().iter();
+                entries
+                    .map(|entry| {
+                        (
+                            from_value::<PublicKey>(entry["pubkey"].clone()).unwrap(),
+                            entry["shared"] == true,
+                        )
+                    })
+                    .collect::<BTreeMap<_, _>>()
+            })
+            .collect();
         if lists.len() == 1 {
             return lists.pop_first().unwrap();
         }

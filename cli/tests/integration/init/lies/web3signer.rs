@@ -53,10 +53,13 @@ impl Web3Signer {
             source,
             target,
         } = marks;
-        let validators = String::from_iter(keys.iter().map(|key| {
-            let key = hex::encode(key.as_bytes());
-            format!("INSERT INTO validators (public_key) VALUES ('\\x{key}');")
-        }));
+        let validators: String = keys
+            .iter()
+            .map(|key| {
+                let key = hex::encode(key.as_bytes());
+                format!("INSERT INTO validators (public_key) VALUES ('\\x{key}');")
+            })
+            .collect();
         let script = format!(
             "TRUNCATE validators, consigner_moves CASCADE; {validators}
              INSERT INTO signed_blocks (validator_id, slot) SELECT id, {slot} FROM validators;
@@ -69,7 +72,7 @@ impl Web3Signer {
     /// The keys with which it signs, and above what.
     pub fn enabled(&self) -> BTreeMap<PublicKey, Floor> {
         let parse = |row: &str| {
-            let cells = Vec::from_iter(row.split(','));
+            let cells: Vec<_> = row.split(',').collect();
             let [slot, source, target] = [1, 2, 3].map(|it| cells[it].parse().unwrap());
             (
                 cells[0].parse().unwrap(),

@@ -76,7 +76,7 @@ impl Operator {
 
     /// The first host stays, since it is the one that lies.
     pub async fn replace(&mut self, count: usize) {
-        let others = Vec::from_iter(self.nodes.keys().copied().skip(1));
+        let others: Vec<_> = self.nodes.keys().copied().skip(1).collect();
         let first = self.dice.below(others.len());
         for place in others.into_iter().cycle().skip(first).take(count) {
             // A host is taken away only while the status allows it.
@@ -166,7 +166,11 @@ impl Operator {
         }
 
         if !self.here.is_empty() {
-            let accept = String::from_iter(self.here.iter().map(|key| format!(" --accept {key}")));
+            let accept: String = self
+                .here
+                .iter()
+                .map(|key| format!(" --accept {key}"))
+                .collect();
             self.must(&(self.import_command(&self.here) + &accept + " --yes"))
                 .await;
         }
@@ -237,9 +241,9 @@ impl Operator {
         let chosen = (0..)
             .zip(self.cluster.keys())
             .filter(|(_, key)| keys.contains(key));
-        let copies = String::from_iter(
-            chosen.map(|(number, _)| format!("; cp -p keys/{number}.yaml chosen")),
-        );
+        let copies: String = chosen
+            .map(|(number, _)| format!("; cp -p keys/{number}.yaml chosen"))
+            .collect();
         self.cluster
             .site
             .shell(&format!("rm -rf chosen; mkdir chosen{copies}"));

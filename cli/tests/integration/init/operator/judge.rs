@@ -90,7 +90,10 @@ impl Judge {
             }
         }
 
-        let double_votes = Vec::from_iter(self.by_cluster.intersection(&self.by_second_signer));
+        let double_votes: Vec<_> = self
+            .by_cluster
+            .intersection(&self.by_second_signer)
+            .collect();
         assert!(double_votes.is_empty(), "double votes: {double_votes:?}");
     }
 

@@ -83,7 +83,11 @@ struct Blackout {
 impl Blackout {
     async fn begin(mut operator: Operator, copy: &str) -> Self {
         println!("\n=== a blackout, and a restore from the directory {copy}");
-        let nodes = Vec::from_iter(operator.nodes.values().map(|id| format!("node{id}")));
+        let nodes: Vec<_> = operator
+            .nodes
+            .values()
+            .map(|id| format!("node{id}"))
+            .collect();
         nodes.iter().for_each(|node| operator.cluster.kill(node));
         let site = &operator.cluster.site;
         site.shell(&format!(
@@ -118,11 +122,11 @@ impl Blackout {
         } else {
             ""
         };
-        let off = String::from_iter(
-            self.named
-                .iter()
-                .map(|host| format!(" --switched-off {host}")),
-        );
+        let off: String = self
+            .named
+            .iter()
+            .map(|host| format!(" --switched-off {host}"))
+            .collect();
         let line = format!(
             "restore --dir cluster --yes --backup BACKUP --passphrase-file PASSPHRASE {keys}{off} {flags}"
         );

@@ -103,7 +103,10 @@ async fn play(has_shares: bool) {
     let keys_elsewhere = operator.dice.below(2);
     operator.start_validators(keys_elsewhere).await;
 
-    let mut jobs = Vec::from_iter(JOBS.into_iter().flat_map(|(job, times)| vec![job; times]));
+    let mut jobs: Vec<_> = JOBS
+        .into_iter()
+        .flat_map(|(job, times)| vec![job; times])
+        .collect();
     while !jobs.is_empty() {
         let job = jobs.swap_remove(operator.dice.below(jobs.len()));
         println!("\n=== {job:?}");
@@ -242,9 +245,9 @@ impl Operator {
 
     async fn forge(&self, lie: Lie) {
         let keys = match lie {
-            Lie::Hides => Vec::from_iter(self.here.first().copied()),
-            Lie::Invents => Vec::from_iter(self.judge.elsewhere.clone()),
-            Lie::Relists => Vec::from_iter(self.deleted.clone()),
+            Lie::Hides => self.here.first().copied().collect::<Vec<_>>(),
+            Lie::Invents => self.judge.elsewhere.clone().into_iter().collect::<Vec<_>>(),
+            Lie::Relists => self.deleted.clone().into_iter().collect::<Vec<_>>(),
         };
         self.front.write_to_log(&keys, lie != Lie::Hides).await;
     }

@@ -66,7 +66,7 @@ impl Cluster {
         site.write_keys(&secrets);
 
         let genesis_time = now_secs() - 3600;
-        let addresses = Vec::from_iter((1..=hosts).map(|place| site.host(place)));
+        let addresses: Vec<_> = (1..=hosts).map(|place| site.host(place)).collect();
         let network = site
             .operator
             .write_network(&file, genesis_time, GENESIS_VALIDATORS_ROOT)
@@ -148,7 +148,15 @@ impl Cluster {
         let children = threads
             .flatten()
             .flat_map(|it| std::fs::read_to_string(it.path().join("children")));
-        [node, String::from_iter(children).trim().parse().unwrap()]
+        [
+            node,
+            children
+                .into_iter()
+                .collect::<String>()
+                .trim()
+                .parse()
+                .unwrap(),
+        ]
     }
 
     pub fn keys(&self) -> [PublicKey; 3] {

@@ -7,7 +7,9 @@ use consigner_wire::{HolderList, THRESHOLD_MARK};
 const WARNING: &str = "can get your validators slashed";
 
 fn init_line(hosts: u8, flags: &str) -> String {
-    let hosts = Vec::from_iter((1..=hosts).map(|number| format!("127.0.0.{number}")));
+    let hosts: Vec<_> = (1..=hosts)
+        .map(|number| format!("127.0.0.{number}"))
+        .collect();
     format!(
         "init --to cluster --network hoodi --host {} {flags}",
         hosts.join(",")
@@ -21,12 +23,11 @@ fn is_marked(site: &Site, folder: &str) -> bool {
 fn listed(site: &Site, folder: &str) -> String {
     let list: HolderList =
         serde_json::from_str(&site.read(&format!("{folder}/holders.json"))).unwrap();
-    Vec::from_iter(
-        list.holders
-            .into_iter()
-            .map(|it| it.name.replace("-api", "")),
-    )
-    .join(" ")
+    list.holders
+        .into_iter()
+        .map(|it| it.name.replace("-api", ""))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[test]

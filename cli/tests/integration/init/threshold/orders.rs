@@ -204,11 +204,10 @@ pub async fn the_log_does_not_excuse_a_raise_into_the_far_future(cluster: &Clust
     let holders = admin.holders().unwrap().unwrap();
     let slots = async || {
         let reports = holders.inspect(&[stranger], false).await.reports(0);
-        Vec::from_iter(
-            reports
-                .into_iter()
-                .map(|it| Some(it?.watermarks.block?.max_slot)),
-        )
+        reports
+            .into_iter()
+            .map(|it| Some(it?.watermarks.block?.max_slot))
+            .collect::<Vec<_>>()
     };
     let raise =
         format!("history watermark raise --dir cluster --pubkey {stranger} --slot {FAR_SLOT}");
@@ -245,7 +244,7 @@ pub async fn only_named_administrators_give_orders(cluster: &Cluster) {
         let [ca_cert, ca_key] =
             ["pem", "key"].map(|it| site.path(&format!("cluster/ca/{ca}.{it}")));
         let subject = Subject {
-            uris: Vec::from_iter(mark.map(str::to_owned)),
+            uris: mark.map(str::to_owned).collect::<Vec<_>>(),
             ..Subject::client(name)
         };
         let key = Key::generate().unwrap();
@@ -317,7 +316,10 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
     let public_key = cluster.keys()[0];
     let sources = async || {
         let records = records(cluster, public_key).await;
-        Vec::from_iter(records.iter().map(|it| it.floor.unwrap().marks.source))
+        records
+            .iter()
+            .map(|it| it.floor.unwrap().marks.source)
+            .collect::<Vec<_>>()
     };
     assert!(sources().await.iter().all(|source| *source > justified));
 
@@ -360,7 +362,10 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
     }
     let targets = async || {
         let records = records(cluster, public_key).await;
-        Vec::from_iter(records.iter().map(|it| it.floor.unwrap().marks.target))
+        records
+            .iter()
+            .map(|it| it.floor.unwrap().marks.target)
+            .collect::<Vec<_>>()
     };
     cluster.site.ends(
         0,

@@ -53,7 +53,9 @@ async fn a_repair_adds_no_key_whatever_the_folder_and_the_log_have() {
     let [own, deleted, foreign] = cluster.keys();
     let delete = "keys delete --dir cluster --without-slashing-protection";
     // The other keys fill the first page of the holders' lists.
-    let others = String::from_iter((0..LISTED_KEYS_MAX).map(|number| format!("0x{number:096x}\n")));
+    let others: String = (0..LISTED_KEYS_MAX)
+        .map(|number| format!("0x{number:096x}\n"))
+        .collect();
     cluster.site.write("keys.txt", &others);
     cluster
         .site

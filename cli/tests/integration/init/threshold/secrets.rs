@@ -143,7 +143,7 @@ impl Evidence {
             }
 
             let files = read_tree(&cluster.site.path(&format!("cluster/{node}")));
-            let disk = Vec::from_iter(files.into_values()).concat();
+            let disk = files.into_values().collect::<Vec<_>>().concat();
             places.push(("disk", with_unsealed(cluster, disk)));
             places.push((
                 "log",
@@ -156,7 +156,7 @@ impl Evidence {
     /// The places that have this secret in either byte order, raw or in hexadecimal.
     fn places_of(&self, secret_hex: &str) -> Vec<&'static str> {
         let big_endian = hex::decode(secret_hex.trim_start_matches("0x")).unwrap();
-        let little_endian = Vec::from_iter(big_endian.iter().rev().copied());
+        let little_endian: Vec<_> = big_endian.iter().rev().copied().collect();
         let forms = [big_endian, little_endian]
             .map(|raw| [hex::encode(&raw).into_bytes(), raw])
             .concat();

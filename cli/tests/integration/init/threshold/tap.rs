@@ -95,11 +95,11 @@ impl Tap {
         let channel = &self.channels[caller.common_name.as_ref()?];
 
         head.headers.remove(http::header::CONTENT_LENGTH);
-        let headers = Vec::from_iter(
-            head.headers
-                .iter()
-                .map(|(name, value)| (name.clone(), value.clone())),
-        );
+        let headers: Vec<_> = head
+            .headers
+            .iter()
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect();
         let body = body.collect().await.ok()?.to_bytes();
         self.traffic.lock().unwrap().extend_from_slice(&body);
 

@@ -42,7 +42,10 @@ fn outline(plan: &Plan) -> String {
             .replace("host", " ");
         format!("{}{host}", action.as_str().unwrap())
     });
-    Vec::from_iter(steps.filter(|it| !it.starts_with("record"))).join(", ")
+    steps
+        .filter(|it| !it.starts_with("record"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// The refusal itself, whether or not it offers to hand out files.
@@ -55,7 +58,7 @@ fn refusal(world: &World, directory: &Directory) -> Refusal {
 }
 
 fn assert_converged(world: &mut World, directory: &Directory) {
-    let wanted = BTreeSet::from_iter(directory.goal.nodes.iter().map(|node| node.id));
+    let wanted: BTreeSet<_> = directory.goal.nodes.iter().map(|node| node.id).collect();
     assert_eq!(world.voters, wanted);
     assert!(world.learners.is_empty() && world.signs());
     assert!(world.holders.as_ref().is_none_or(|it| *it == wanted));

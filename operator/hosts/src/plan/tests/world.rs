@@ -277,7 +277,7 @@ impl World {
     }
 
     fn take_in_cluster(&mut self, goal: &mut Goal, action: &Action) {
-        let wanted = BTreeSet::from_iter(goal.nodes.iter().map(|node| node.id));
+        let wanted: BTreeSet<_> = goal.nodes.iter().map(|node| node.id).collect();
         if *action == Action::Form {
             // No node is installed under a member's id, so those of a cluster refuse to form again.
             if self.voters.is_empty() {
@@ -342,7 +342,7 @@ impl World {
     }
 
     fn cluster(&self, goal: &Goal) -> Cluster {
-        let wanted = BTreeSet::from_iter(goal.nodes.iter().map(|node| node.id));
+        let wanted: BTreeSet<_> = goal.nodes.iter().map(|node| node.id).collect();
         let mut cluster = Cluster::default();
         cluster
             .answering

@@ -198,7 +198,9 @@ fn refused(text: &str, line: usize, column: usize, words: &str) {
 
 #[test]
 fn a_text_or_a_mapping_over_its_limit_is_refused() {
-    let tags = String::from_iter((0..=256).map(|number| format!("  tag{number}: []\n")));
+    let tags: String = (0..=256)
+        .map(|number| format!("  tag{number}: []\n"))
+        .collect();
     refused(
         &format!("version: 1\ntags:\n{tags}"),
         259,

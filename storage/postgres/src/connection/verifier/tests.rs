@@ -82,9 +82,14 @@ fn the_common_name_counts_without_an_alternative_name_of_the_hosts_kind() {
         ("10.0.0.1", Some("10.0.0.2"), "10.0.0.1", false),
         ("project:instance", None, "10.0.0.1", false),
     ] {
-        let names = CertificateParams::new(Vec::from_iter(alternative.map(str::to_owned)))
-            .unwrap()
-            .subject_alt_names;
+        let names = CertificateParams::new(
+            alternative
+                .map(str::to_owned)
+                .into_iter()
+                .collect::<Vec<_>>(),
+        )
+        .unwrap()
+        .subject_alt_names;
         let server = issue(common_name, None, |params| params.subject_alt_names = names);
 
         let expected = (!is_accepted).then(|| NotValidForName.into());
