@@ -266,7 +266,10 @@ impl ImportRequest {
             });
         }
 
-        let new_keys: Vec<_> = candidates.iter().map(|it| *it.public_key()).collect();
+        let new_keys: Vec<_> = candidates
+            .iter()
+            .map(|candidate| *candidate.public_key())
+            .collect();
         app.audit
             .record_all_begun(new_keys.iter().map(|key| begun.with_key(Some(key))))
             .await?;
@@ -274,7 +277,7 @@ impl ImportRequest {
         let imported = match self.abandoned.run_until_cancelled(importing).await {
             Some(results) => results
                 .into_iter()
-                .map(|it| self.to_key_result(it))
+                .map(|result| self.to_key_result(result))
                 .collect::<Vec<_>>(),
             None => {
                 let reason = "the caller has left before the import was confirmed";

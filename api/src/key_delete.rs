@@ -72,7 +72,10 @@ pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<De
 
     let app = &admin.app;
     let is_holder = app.signer.holder_admins().is_some();
-    let may_import_more = app.reload.as_ref().is_some_and(|it| it.may_import_more());
+    let may_import_more = app
+        .reload
+        .as_ref()
+        .is_some_and(|reloader| reloader.may_import_more());
     if may_import_more {
         app.barrier().await?;
     }

@@ -187,7 +187,7 @@ impl ConnectArgs {
             deadline: self.deadline,
             try_timeout: self.try_timeout,
             tie_margin: TIE_MARGIN,
-            memory_limit: MemoryLimit::now().map(|it| it.limit),
+            memory_limit: MemoryLimit::now().map(|limit| limit.limit),
             follow_any: self.follow_any,
         })
     }

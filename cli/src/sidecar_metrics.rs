@@ -32,7 +32,7 @@ fn parse(text: &str) -> Result<Option<MetricsOptions>> {
     }
     let listen = settings
         .text("metrics.listen")
-        .and_then(|it| values::listen(&it));
+        .and_then(|listen| values::listen(&listen));
     let callers = settings
         .is_set("metrics.ip-allowlist")
         .then(|| settings.texts("metrics.ip-allowlist"));

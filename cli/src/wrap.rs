@@ -9,7 +9,7 @@ pub fn text(text: &str, width: usize) -> String {
         if line.chars().count() <= width {
             return line.to_owned();
         }
-        let indent = line.chars().take_while(|it| *it == ' ').count();
+        let indent = line.chars().take_while(|letter| *letter == ' ').count();
         words(line, indent, indent + HANGING_INDENT, width).join("\n")
     };
     text.split('\n').map(fit).collect::<Vec<_>>().join("\n")

@@ -15,7 +15,7 @@ pub async fn first_free_epoch(admin: &ClusterClient, chain: &Chain) -> Result<Ep
         census.holders.all()?;
         for (key, reports) in &census.keys {
             let reports = reports.iter().flatten();
-            histories.extend(reports.map(|it| it.watermarks.as_import(*key)));
+            histories.extend(reports.map(|report| report.watermarks.as_import(*key)));
         }
     }
 

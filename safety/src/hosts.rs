@@ -313,7 +313,7 @@ mod tests {
             (Occupant::Stranger, Doubtful, Doubtful),
             (Occupant::Unknown, Doubtful, Doubtful),
         ] {
-            let founders = [false, true].map(|it| Founder::of(1, occupant, it));
+            let founders = [false, true].map(|is_waiting| Founder::of(1, occupant, is_waiting));
             assert_eq!(founders, [if_silent, if_it_says_so], "{occupant:?}");
         }
     }
@@ -332,7 +332,8 @@ mod tests {
             (Formation::Forming, Waiting, false, false),
             (Formation::Formed, Empty, false, false),
         ] {
-            let verdicts = [false, true].map(|it| may_form(formation, it, &[Empty, founder]));
+            let verdicts =
+                [false, true].map(|is_ordered| may_form(formation, is_ordered, &[Empty, founder]));
             assert_eq!(verdicts, [unasked, ordered], "{formation:?}, {founder:?}");
         }
     }

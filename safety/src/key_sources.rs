@@ -161,7 +161,11 @@ pub fn findings(
     }
 
     for (key, record) in records {
-        for (source, &offers) in record.offers.iter().filter(|(it, _)| it.node == node) {
+        for (source, &offers) in record
+            .offers
+            .iter()
+            .filter(|(source, _)| source.node == node)
+        {
             let is_lacking = match sources.get(&source.kind) {
                 Some(contents) => contents.lacks(key),
                 None if lacks_when_removed => true,

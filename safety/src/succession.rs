@@ -110,7 +110,7 @@ impl Recipient<'_> {
 
         // Only a silence that ended within the last hour counts. Otherwise whoever knows of one
         // past outage could stop the cluster at any time.
-        let end_ms = after.map_or(self.now_ms, |it| it.time_ms);
+        let end_ms = after.map_or(self.now_ms, |entry| entry.time_ms);
         if time_ms >= end_ms || self.now_ms.saturating_sub(end_ms) > LONG_GAP_MS {
             return false;
         }
@@ -119,7 +119,7 @@ impl Recipient<'_> {
         // A silence shorter than a gap counts only if this node's process started during it, and no
         // leader went on in the same term after it.
         let was_off = (time_ms..=end_ms).contains(&self.started_ms)
-            && after.is_none_or(|it| it.term != before.term);
+            && after.is_none_or(|entry| entry.term != before.term);
         is_gap || was_off
     }
 }
@@ -238,8 +238,8 @@ mod tests {
                 .map(|&(time_ms, term)| Entry { time_ms, term })
         };
         node.must_yield(notice, |time_ms| Neighbours {
-            before: entries().rfind(|it| it.time_ms <= time_ms),
-            after: entries().find(|it| it.time_ms > time_ms),
+            before: entries().rfind(|entry| entry.time_ms <= time_ms),
+            after: entries().find(|entry| entry.time_ms > time_ms),
         })
     }
 

@@ -101,9 +101,10 @@ impl Model for Cluster {
             Property::always("no other key is silenced", |_, world: &World| {
                 world.has_left || !world.record.is_withheld()
             }),
-            Property::sometimes("a key that is back awaits its import", |_, it: &World| {
-                it.record.is_withheld() && !it.last_seen_on.is_empty()
-            }),
+            Property::sometimes(
+                "a key that is back awaits its import",
+                |_, world: &World| world.record.is_withheld() && !world.last_seen_on.is_empty(),
+            ),
         ]
     }
 }

@@ -109,7 +109,7 @@ struct World {
 
 impl World {
     fn step(&mut self, rule: Rule, action: Action) -> Option<()> {
-        let off = (0..self.clusters.len()).filter(|it| !self.clusters[*it].runs());
+        let off = (0..self.clusters.len()).filter(|index| !self.clusters[*index].runs());
         let off: Vec<_> = off.into_iter().collect();
         self.steps += 1;
         self.now_ms += STEP_MS;
@@ -228,11 +228,11 @@ impl Model for Rule {
                 let newest = world
                     .clusters
                     .iter()
-                    .rposition(|it| it.resumed_ms.is_some());
+                    .rposition(|cluster| cluster.resumed_ms.is_some());
                 !world.clusters[newest.unwrap_or(0)].is_fenced
             }),
             Property::<Self>::sometimes(FENCES, |_, world| {
-                world.clusters.iter().any(|it| it.is_fenced)
+                world.clusters.iter().any(|cluster| cluster.is_fenced)
             }),
         ]
     }

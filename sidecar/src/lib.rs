@@ -210,14 +210,17 @@ impl Sidecar {
 
     /// Where metrics are read.
     pub fn metrics(&self) -> Option<SocketAddr> {
-        self.exporter.as_ref().map(|it| it.addr)
+        self.exporter.as_ref().map(|exporter| exporter.addr)
     }
 
     /// Serves the metrics with these `options` from now on, or stops serving them if there are
     /// none.
     pub async fn serve_metrics(&mut self, options: Option<MetricsOptions>) -> Result<(), Error> {
-        let is_outdated =
-            |it: &mut Exporter| options.as_ref().is_none_or(|new| !new.is_same(&it.options));
+        let is_outdated = |exporter: &mut Exporter| {
+            options
+                .as_ref()
+                .is_none_or(|new| !new.is_same(&exporter.options))
+        };
         if let Some(exporter) = self.exporter.take_if(is_outdated) {
             exporter.stop().await;
         }

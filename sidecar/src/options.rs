@@ -95,7 +95,11 @@ impl ConnectOptions {
     pub(crate) fn check(&self) -> Result<(), ConnectError> {
         let signing_risk = "can request signatures with the sidecar's certificate";
         self.require_local_listener(&self.listen, signing_risk)?;
-        if let Some(metrics) = self.metrics.as_ref().filter(|it| it.callers.is_none()) {
+        if let Some(metrics) = self
+            .metrics
+            .as_ref()
+            .filter(|options| options.callers.is_none())
+        {
             self.require_local_listener(
                 &Listen::Tcp(metrics.listen),
                 "can read the sidecar's metrics",

@@ -76,7 +76,9 @@ impl Signer {
             };
 
             let reports = keys.iter().zip(answer.keys);
-            open.extend(reports.filter_map(|(key, it)| it.ok()?.record.share.map(|_| *key)));
+            open.extend(
+                reports.filter_map(|(key, report)| report.ok()?.record.share.map(|_| *key)),
+            );
         }
         open
     }

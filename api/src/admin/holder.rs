@@ -46,7 +46,9 @@ pub(crate) async fn order(
         Order::BoundFloor(bounds) => {
             let epochs = [("least", bounds.at_least), ("most", bounds.at_most)]
                 .into_iter()
-                .filter_map(|(end, it)| Some(format!(", to at {end} target epoch {}", it?.target)));
+                .filter_map(|(end, floor)| {
+                    Some(format!(", to at {end} target epoch {}", floor?.target))
+                });
             (
                 Operation::ClusterResume,
                 format!(

@@ -41,7 +41,7 @@ impl Caller {
 
     pub(crate) fn has_threshold_mark(&self) -> bool {
         self.certificate()
-            .is_some_and(|it| it.uris.iter().any(|uri| uri == THRESHOLD_MARK))
+            .is_some_and(|certificate| certificate.uris.iter().any(|uri| uri == THRESHOLD_MARK))
     }
 
     /// Whether the caller presented any valid credential.

@@ -221,7 +221,8 @@ pub(super) async fn read_list(
     let per_byte = list.memory_per_byte();
 
     // A body that does not declare its length may have as many bytes as fit.
-    let fitting = || MemoryLimit::now().map_or(u64::MAX, |it| room(&it).max(NEGLIGIBLE) / per_byte);
+    let fitting =
+        || MemoryLimit::now().map_or(u64::MAX, |limit| room(&limit).max(NEGLIGIBLE) / per_byte);
     let length = body.size_hint().upper().unwrap_or_else(|| fitting() / 2);
     let length = length.min(limits.bytes_max as u64);
 

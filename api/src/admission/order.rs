@@ -29,8 +29,8 @@ pub(super) fn authorize_order(shared: &ListenerState, caller: &Caller) -> Result
 
     let name = caller
         .certificate()
-        .filter(|it| it.from_admin_ca && caller.has_threshold_mark())
-        .and_then(|it| it.common_name.as_ref())
+        .filter(|certificate| certificate.from_admin_ca && caller.has_threshold_mark())
+        .and_then(|certificate| certificate.common_name.as_ref())
         .filter(|name| admins.contains(name));
     match name {
         Some(name) => shared.limiter.admit_order(name),

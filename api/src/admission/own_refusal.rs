@@ -17,7 +17,7 @@ impl OwnRefusal {
     pub(super) fn record(&self, sidecar: &Peer, response: &HeaderMap) {
         let Some(setting) = response
             .get(OWN_SETTING_HEADER)
-            .and_then(|it| it.to_str().ok())
+            .and_then(|value| value.to_str().ok())
         else {
             return;
         };

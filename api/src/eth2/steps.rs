@@ -125,7 +125,8 @@ pub(super) async fn sign(
 
     let app = &client.shared.app;
     let preferred = app.preferred_client.as_ref().filter(|_| !client.has_waited);
-    if let Some(wait_ms) = preferred.and_then(|it| it.wait_ms(&app.cluster, &client.name, requests))
+    if let Some(wait_ms) =
+        preferred.and_then(|preferred| preferred.wait_ms(&app.cluster, &client.name, requests))
     {
         if client.can_wait {
             return requests

@@ -78,7 +78,7 @@ pub(super) fn judge(
     let other_signer = health.other_signer_finding();
     let has_rival = other_signer
         .as_ref()
-        .is_some_and(|it| it.level == Level::Critical);
+        .is_some_and(|finding| finding.level == Level::Critical);
     let place = if has_rival { 0 } else { findings.len() };
     findings.splice(place..place, other_signer);
     findings.sort_by_key(|finding| Reverse(finding.level));
@@ -233,7 +233,7 @@ impl Facts<'_> {
             .health
             .holders
             .as_ref()
-            .is_some_and(|it| it.available < it.needed);
+            .is_some_and(|holder| holder.available < holder.needed);
         let margin = match self.health.spare() {
             0 if lacks_holders => "Too few holders can sign".to_owned(),
             0 if quorum.voters == 1 => "It is the only voter".to_owned(),
@@ -313,7 +313,7 @@ impl Facts<'_> {
             .health
             .holder_findings()
             .first()
-            .filter(|it| quorum.is_confirmed && it.level == Level::Critical)
+            .filter(|finding| quorum.is_confirmed && finding.level == Level::Critical)
         {
             (worst.what.as_str(), worst.cure.as_str())
         } else if quorum.is_confirmed && self.overview.keys.level >= Level::Warning {
@@ -441,7 +441,11 @@ impl Facts<'_> {
         };
 
         let mut findings = Vec::new();
-        let has_strays = self.health.holders.as_ref().is_some_and(|it| it.has_strays);
+        let has_strays = self
+            .health
+            .holders
+            .as_ref()
+            .is_some_and(|holder| holder.has_strays);
         if validators.total == 0 && !has_strays {
             let advice = "Import keys with `consigner keys import`, or create new ones with `consigner \
                  keys generate`.";

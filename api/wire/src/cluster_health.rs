@@ -167,7 +167,7 @@ impl<'a> ClusterHealth<'a> {
 
     #[must_use]
     pub fn holder_findings(&self) -> &[Finding] {
-        self.holders.as_ref().map_or(&[], |it| &it.findings)
+        self.holders.as_ref().map_or(&[], |holder| &holder.findings)
     }
 
     /// Says of each group of held keys why it waits, the most urgent first.
@@ -187,19 +187,21 @@ impl<'a> ClusterHealth<'a> {
     pub fn other_signer_finding(&self) -> Option<Finding> {
         let met: Vec<_> = self
             .reports()
-            .flat_map(|it| &it.description.other_signers)
+            .flat_map(|node| &node.description.other_signers)
             .collect();
-        let is_running = met.iter().map(|it| it.is_running).max()?;
-        let named = met.iter().filter(|it| it.is_running == is_running);
+        let is_running = met.iter().map(|signer| signer.is_running).max()?;
+        let named = met.iter().filter(|signer| signer.is_running == is_running);
         // The members may know one node under different names.
-        let identity = |it: &OtherSigner| {
+        let identity = |signer: &OtherSigner| {
             (
-                it.cluster,
-                it.node,
-                it.is_unidentified().then(|| it.host.clone()),
+                signer.cluster,
+                signer.node,
+                signer.is_unidentified().then(|| signer.host.clone()),
             )
         };
-        let names: BTreeMap<_, _> = named.map(|it| (identity(it), it.to_string())).collect();
+        let names: BTreeMap<_, _> = named
+            .map(|signer| (identity(signer), signer.to_string()))
+            .collect();
         let names = names.into_values().collect::<Vec<_>>().join(", ");
 
         let page = "docs/runbooks/restore.md#if-old-hosts-return";
@@ -320,7 +322,7 @@ impl<'a> Readiness<'a> {
             Some(reason) => Self::NotReady(reason),
             None if !node.ready => Self::NotReady("no reason given"),
             // The key loader gives no reason until it has seen the keys.
-            None if node.keys > description.holder.as_ref().map_or(0, |it| it.keys)
+            None if node.keys > description.holder.as_ref().map_or(0, |holder| holder.keys)
                 && description.keys_open == 0 =>
             {
                 Self::NotReady("none of its keys is open")
@@ -518,7 +520,7 @@ mod tests {
             let findings = health
                 .holder_findings()
                 .iter()
-                .map(|it| format!(", {:?}: {}", it.level, it.what));
+                .map(|finding| format!(", {:?}: {}", finding.level, finding.what));
             format!(
                 "{}{} ready, {} spare{}",
                 if health.lacks_shares() {

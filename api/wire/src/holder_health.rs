@@ -54,40 +54,44 @@ impl HolderHealth {
                 .iter()
                 .filter_map(|node| node.description.holder.as_ref())
         };
-        statuses().find(|it| it.keys > 0 || it.awaited > 0 || it.open > 0)?;
+        statuses().find(|holder| holder.keys > 0 || holder.awaited > 0 || holder.open > 0)?;
 
         // Shares from other imports than those of most holders combine with nothing. A holder that
         // has missed a deletion cannot be compared.
-        let comparable = || statuses().filter(|it| it.open == it.keys);
+        let comparable = || statuses().filter(|holder| holder.open == holder.keys);
         let usual = comparable().max_by_key(|one| {
             comparable()
-                .filter(|it| it.dealings == one.dealings)
+                .filter(|holder| holder.dealings == one.dealings)
                 .count()
         });
-        let is_outdated = |it: &HolderStatus| {
-            it.open == it.keys && usual.is_some_and(|usual| usual.dealings != it.dealings)
+        let is_outdated = |holder: &HolderStatus| {
+            holder.open == holder.keys
+                && usual.is_some_and(|usual| usual.dealings != holder.dealings)
         };
 
         let dealt_among = statuses()
-            .filter(|it| it.holders > 0 && !is_outdated(it))
-            .map(|it| it.holders)
+            .filter(|holder| holder.holders > 0 && !is_outdated(holder))
+            .map(|holder| holder.holders)
             .max();
         let holders = dealt_among.unwrap_or(voters).max(*HOLDERS.start());
         let needed = threshold(holders);
-        let is_wrong = |node: &NodeStatus| statuses().any(|it| it.wrong_holders.contains(&node.id));
+        let is_wrong =
+            |node: &NodeStatus| statuses().any(|holder| holder.wrong_holders.contains(&node.id));
         let key_reports: Vec<_> = reports.iter().map(|node| node.key_report()).collect();
         // While the keys are held, no vote reaches a holder whose clock would refuse it.
-        let refuses_votes = |node: &NodeStatus, it: &HolderStatus| {
-            it.refused > 0 || clock.is_some_and(|clock| node.key_report().lags(&key_reports, clock))
+        let refuses_votes = |node: &NodeStatus, holder: &HolderStatus| {
+            holder.refused > 0
+                || clock.is_some_and(|clock| node.key_report().lags(&key_reports, clock))
         };
-        let is_working = |node: &NodeStatus, it: &HolderStatus| {
-            !refuses_votes(node, it)
-                && !is_outdated(it)
+        let is_working = |node: &NodeStatus, holder: &HolderStatus| {
+            !refuses_votes(node, holder)
+                && !is_outdated(holder)
                 && node.agrees_to_nothing.is_none()
                 && !is_wrong(node)
         };
-        let can_sign =
-            |node: &NodeStatus, it: &HolderStatus| it.open >= it.keys && is_working(node, it);
+        let can_sign = |node: &NodeStatus, holder: &HolderStatus| {
+            holder.open >= holder.keys && is_working(node, holder)
+        };
         let signers: Vec<_> = names(reports, can_sign)
             .into_iter()
             .map(str::to_owned)
@@ -97,7 +101,7 @@ impl HolderHealth {
             node.description
                 .holder
                 .as_ref()
-                .filter(|it| is_working(node, it))
+                .filter(|holder| is_working(node, holder))
         });
         let signing_keys = count_signing_keys(working.collect(), needed);
         let silent_keys = describe_silent_keys(signing_keys);
@@ -133,7 +137,7 @@ impl HolderHealth {
             );
         }
 
-        let waiting = names(reports, |_, it| it.awaited > 0);
+        let waiting = names(reports, |_, holder| holder.awaited > 0);
         if !waiting.is_empty() {
             report(
                 level,
@@ -155,8 +159,8 @@ impl HolderHealth {
             );
         }
 
-        let lacks_shares = |node: &NodeStatus, it: &HolderStatus| {
-            (it.open + it.awaited < it.keys || is_outdated(it))
+        let lacks_shares = |node: &NodeStatus, holder: &HolderStatus| {
+            (holder.open + holder.awaited < holder.keys || is_outdated(holder))
                 && node.description.not_ready.is_none()
         };
         for name in names(reports, lacks_shares) {
@@ -176,7 +180,7 @@ impl HolderHealth {
         }
 
         // A deletion may miss the spare holders, so extra shares on that many are normal.
-        let with_strays = names(reports, |_, it| it.open > it.keys);
+        let with_strays = names(reports, |_, holder| holder.open > holder.keys);
         let has_strays = with_strays.len() > holders - needed;
         if has_strays {
             report(
@@ -225,7 +229,7 @@ impl HolderHealth {
 
 /// See [`HolderHealth::signing_keys`]. An import takes the keys in the same order at all holders.
 fn count_signing_keys(mut holders: Vec<&HolderStatus>, needed: usize) -> Option<(u64, u64)> {
-    holders.sort_by_key(|it| it.open);
+    holders.sort_by_key(|holder| holder.open);
     let weakest = holders.into_iter().nth_back(needed - 1)?;
     (1..weakest.keys)
         .contains(&weakest.open)
@@ -250,7 +254,7 @@ fn names<'a>(
         node.description
             .holder
             .as_ref()
-            .is_some_and(|it| matches(node, it))
+            .is_some_and(|holder| matches(node, holder))
     };
     let matching = reports.iter().filter(|node| is_match(node));
     matching.map(|node| node.member.name.as_str()).collect()

@@ -182,7 +182,7 @@ impl Database {
         });
         let messages = decided.map(|exchange| &exchange.message);
         let claims: BTreeSet<_> = messages
-            .map(|it| (it.validator, it.content, it.root))
+            .map(|message| (message.validator, message.content, message.root))
             .collect();
 
         let deadline = Instant::now() + EXPORT_MAX;

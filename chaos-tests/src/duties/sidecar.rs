@@ -70,7 +70,7 @@ impl Sidecar {
     /// As `systemctl restart` does it.
     pub async fn restart(&self, fleet: &Fleet) -> Result<(), Error> {
         let process = self.process.lock().take();
-        let Some((pid, mut process)) = process.and_then(|it| Some((it.id()?, it))) else {
+        let Some((pid, mut process)) = process.and_then(|child| Some((child.id()?, child))) else {
             return Err(Error::Failed("a sidecar has ended".to_owned()));
         };
         process::signal(pid, fleet.home(), Signal::TERM).map_err(io::Error::other)?;

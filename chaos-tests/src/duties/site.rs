@@ -187,7 +187,7 @@ impl<'m> Site<'m> {
         let renewals = self
             .sidecars
             .iter()
-            .map(|it| it.renew(&self.fleet, are_ports_held));
+            .map(|sidecar| sidecar.renew(&self.fleet, are_ports_held));
         try_join_all(renewals).await.map(drop)
     }
 
@@ -245,16 +245,16 @@ impl<'m> Site<'m> {
             Event::Killed => fleet.signal(id, Signal::KILL)?,
             Event::Stopped => fleet.signal(id, Signal::TERM)?,
             Event::Frozen => fleet.signal(id, Signal::STOP)?,
-            Event::Cut => machines.disturb_links(id, HOSTS, |it| it.is_cut = true),
-            Event::SilentHost => machines.disturb_links(id, all_hosts(), |it| it.is_cut = true),
-            Event::SlowLinks => machines.disturb_links(id, HOSTS, |it| {
-                it.delay = Duration::from_millis(SLOW_MS.into()) / 2;
+            Event::Cut => machines.disturb_links(id, HOSTS, |link| link.is_cut = true),
+            Event::SilentHost => machines.disturb_links(id, all_hosts(), |link| link.is_cut = true),
+            Event::SlowLinks => machines.disturb_links(id, HOSTS, |link| {
+                link.delay = Duration::from_millis(SLOW_MS.into()) / 2;
             }),
-            Event::ThinLinks => machines.disturb_links(id, all_hosts(), |it| {
-                it.kilobits_per_second = Some(THIN_KILOBITS_PER_SECOND);
+            Event::ThinLinks => machines.disturb_links(id, all_hosts(), |link| {
+                link.kilobits_per_second = Some(THIN_KILOBITS_PER_SECOND);
             }),
             Event::LossyLinks => {
-                machines.disturb_links(id, all_hosts(), |it| it.loss_percent = LOSS_PERCENT)
+                machines.disturb_links(id, all_hosts(), |link| link.loss_percent = LOSS_PERCENT)
             }
             Event::SlowDisk => machines.delay_writes([id], SLOW_MS)?,
             Event::StalledDisk => machines.delay_writes([id], u32::MAX)?,
@@ -265,7 +265,7 @@ impl<'m> Site<'m> {
                 process::signal(pid, fleet.home(), Signal::STOP).map_err(io::Error::other)?;
             }
             Event::SidecarRestart => {
-                try_join_all(self.sidecars.iter().map(|it| it.restart(fleet))).await?;
+                try_join_all(self.sidecars.iter().map(|sidecar| sidecar.restart(fleet))).await?;
             }
             Event::None
             | Event::Refuses

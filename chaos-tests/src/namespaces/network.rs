@@ -265,7 +265,10 @@ mod tests {
         let arrivals: Vec<_> = (0..100)
             .filter_map(|_| wire.send(rate, 1_250, ms(0), ms(40)))
             .collect();
-        assert_eq!(arrivals, (5..26).map(|it| ms(10 * it)).collect::<Vec<_>>());
+        assert_eq!(
+            arrivals,
+            (5..26).map(|step| ms(10 * step)).collect::<Vec<_>>()
+        );
         assert_eq!(wire.send(rate, 1_250, ms(1_000), ms(40)), Some(ms(1_050)));
     }
 

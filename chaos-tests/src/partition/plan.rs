@@ -206,7 +206,10 @@ mod tests {
             (first_episodes(7, 3, false), Kind::Ring),
             (first_episodes(7, 4, true), Kind::Revert),
         ] {
-            assert!(episodes.iter().all(|it| !it.0.contains(&kind)), "{kind}");
+            assert!(
+                episodes.iter().all(|episode| !episode.0.contains(&kind)),
+                "{kind}"
+            );
         }
     }
 

@@ -49,7 +49,7 @@ async fn across_sites_neither_a_refusing_node_nor_a_restart_of_the_sidecar_costs
     let counts = rows
         .iter()
         .map(|row| &row["cells"][0])
-        .map(|it| [&it["duties"], &it["lost"]]);
+        .map(|cell| [&cell["duties"], &cell["lost"]]);
     assert_eq!(
         counts.into_iter().collect::<Vec<_>>(),
         [[10, 0], [15, 0]],

@@ -89,7 +89,7 @@ pub(crate) struct Validator {
 impl Validator {
     /// BLS credentials, which begin with 0, have no address.
     pub(crate) fn withdrawal_address(&self) -> Option<Address> {
-        let Root(bytes) = self.withdrawal_credentials.filter(|it| it.0[0] != 0)?;
+        let Root(bytes) = self.withdrawal_credentials.filter(|root| root.0[0] != 0)?;
         bytes.last_chunk().copied().map(Address)
     }
 }
@@ -191,7 +191,10 @@ impl Head {
             version: Version(version.with_context(|| lacks("fork version"))?),
             active_epochs_min,
             has_queues: has_reached("ELECTRA_FORK_EPOCH"),
-            pool: pool.iter().map(|it| it.message.validator_index).collect(),
+            pool: pool
+                .iter()
+                .map(|exit| exit.message.validator_index)
+                .collect(),
             node,
         })
     }
@@ -211,24 +214,31 @@ impl Head {
         let withdrawing: BTreeSet<_> = withdrawals
             .iter()
             .flatten()
-            .map(|it| it.validator_index)
+            .map(|withdrawal| withdrawal.validator_index)
             .collect();
         let risk = "a pending consolidation changes whose stake leaves";
         let consolidations = self.queue::<Consolidation>(CONSOLIDATIONS, risk).await;
 
         let validators = entries.into_iter().map(|entry| {
             let pending = || consolidations.iter().flatten();
-            let incoming = pending().filter(|it| it.target_index == entry.index);
-            let outgoing = pending().find(|it| it.source_index == entry.index);
+            let incoming =
+                pending().filter(|consolidation| consolidation.target_index == entry.index);
+            let outgoing =
+                pending().find(|consolidation| consolidation.source_index == entry.index);
             let validator = Validator {
                 index: entry.index,
                 status: entry.status.escape_default().to_string(),
                 exitability: self.exitability(&entry, outgoing, &withdrawing),
-                balance_gwei: entry.balance.as_ref().and_then(|it| it.parse().ok()),
+                balance_gwei: entry
+                    .balance
+                    .as_ref()
+                    .and_then(|balance| balance.parse().ok()),
                 withdrawal_credentials: entry.validator.withdrawal_credentials,
-                consolidation_sources: consolidations
-                    .is_some()
-                    .then(|| incoming.map(|it| it.source_index).collect()),
+                consolidation_sources: consolidations.is_some().then(|| {
+                    incoming
+                        .map(|consolidation| consolidation.source_index)
+                        .collect()
+                }),
             };
             (entry.validator.pubkey, validator)
         });

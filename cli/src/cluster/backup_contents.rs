@@ -66,7 +66,8 @@ impl Contents {
                 let is_same_cluster = other.identity == self.identity;
                 Some((other.validators.get(public_key)?, is_same_cluster))
             });
-            entry.is_empty() || found.any(|(it, is_same_cluster)| it.covers(entry, is_same_cluster))
+            entry.is_empty()
+                || found.any(|(newer, is_same_cluster)| newer.covers(entry, is_same_cluster))
         };
 
         let validators = self.validators.iter();

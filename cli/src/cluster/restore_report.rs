@@ -52,10 +52,10 @@ pub(crate) fn describe_doubts(combined: &Combined, now_ms: u64) -> Option<String
     let count = keys.len();
     let name = &base.name;
     let age = format_duration(Duration::from_millis(now_ms.saturating_sub(base.newest_ms)));
-    let successor = combined.superseded.as_ref().map(|it| {
+    let successor = combined.superseded.as_ref().map(|successor| {
         format!(
             ". Cluster {} on {} has the same keys, and must be gone for good",
-            it.by, it.host
+            successor.by, successor.host
         )
     });
     Some(format!(

@@ -268,7 +268,14 @@ fn render_tables(status: &Status, layout: Layout, now: i64) -> String {
             .holder_findings()
             .iter()
             .chain(&status.holder_findings);
-        parts.extend(findings.map(|it| format!("{}: {}. {}", it.level.name(), it.what, it.cure)));
+        parts.extend(findings.map(|finding| {
+            format!(
+                "{}: {}. {}",
+                finding.level.name(),
+                finding.what,
+                finding.cure
+            )
+        }));
     }
     for member in members {
         if let Readiness::Unreachable(error) = member.readiness {

@@ -246,7 +246,8 @@ impl DoctorReport {
 
     /// Whether the exit code is 0: no FAIL, and with `strict` no WARN that counts.
     pub fn passes(&self, strict: bool) -> bool {
-        self.summary.fail == 0 && (!strict || self.findings.iter().all(|it| it.passes_strict))
+        self.summary.fail == 0
+            && (!strict || self.findings.iter().all(|finding| finding.passes_strict))
     }
 }
 
@@ -337,7 +338,7 @@ mod tests {
     fn the_title_names_the_fault_that_was_found() {
         let results = [CheckResult::warn("r", "f"), CheckResult::fail("r", "f")];
         assert_eq!(
-            results.map(|it| it.into_finding(&catalog::VOLUME, "n").problem.unwrap()),
+            results.map(|result| result.into_finding(&catalog::VOLUME, "n").problem.unwrap()),
             ["The volume may be unencrypted", "The volume is in memory"]
         );
     }

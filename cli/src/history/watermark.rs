@@ -197,7 +197,7 @@ fn confirm_raise(
     let rising = plan
         .data
         .iter()
-        .filter(|it| has_holders || it.status == "raised");
+        .filter(|validator| has_holders || validator.status == "raised");
     let affected = rising.count();
     if affected == 0 && !has_holders && doubts.is_empty() {
         return Ok(());

@@ -40,7 +40,10 @@ pub(super) async fn main(args: &ListArgs) -> CommandResult {
     }
 
     let listing = KeyList::take(&client).await;
-    let failed = listing.endpoints.iter().filter(|it| it.error.is_some());
+    let failed = listing
+        .endpoints
+        .iter()
+        .filter(|endpoint| endpoint.error.is_some());
     let mut exit = Exit::from_failures(failed.count(), listing.endpoints.len());
     if listing.is_disputed || !listing.doubts.is_empty() {
         exit = Exit::Partly;

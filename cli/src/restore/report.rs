@@ -60,7 +60,7 @@ impl Operator for Terminal<'_> {
         warnings.extend(
             plan.content
                 .as_ref()
-                .and_then(|it| describe_doubts(it, now_ms())),
+                .and_then(|content| describe_doubts(content, now_ms())),
         );
         warnings.extend(plan.content.as_ref().and_then(describe_blocks));
         if self.is_dry {
@@ -134,7 +134,7 @@ impl Terminal<'_> {
         let with_commands = |text: &str, commands: &[String]| {
             [text.to_owned()]
                 .into_iter()
-                .chain(commands.iter().map(|it| format!("  {it}")))
+                .chain(commands.iter().map(|command| format!("  {command}")))
                 .collect::<Vec<_>>()
         };
         let lines = match &end {
@@ -187,12 +187,16 @@ impl Terminal<'_> {
             return Vec::new();
         };
         let remembered = &self.job.record.flags;
-        let mut sources: Vec<_> = content.reports.iter().map(|it| it.name.clone()).collect();
+        let mut sources: Vec<_> = content
+            .reports
+            .iter()
+            .map(|report| report.name.clone())
+            .collect();
         sources.extend(
             remembered
                 .interchanges
                 .iter()
-                .map(|it| it.display().to_string()),
+                .map(|path| path.display().to_string()),
         );
         sources.extend(
             remembered

@@ -161,7 +161,7 @@ impl Options {
 
         // The steps for growing took the sources out of the options, and left their keys signing.
         let has_sources =
-            config::resolve(&settings).is_ok_and(|it| !it.config.keys.source.is_empty());
+            config::resolve(&settings).is_ok_and(|loaded| !loaded.config.keys.source.is_empty());
         let follows_sources = has_sources || !volume.has_grown()?;
         settings.stand_in = Some(StandIn {
             source_keys: follows_sources.then(|| volume.cluster().join(REGISTER_FILE)),

@@ -149,7 +149,7 @@ fn columns_against(dir: &Path, prelude: &str, flags: &[&str]) -> [Value; 2] {
     ["one_head", "against"].map(|name| {
         columns
             .iter()
-            .find(|it| it["name"] == name)
+            .find(|column| column["name"] == name)
             .unwrap()
             .clone()
     })

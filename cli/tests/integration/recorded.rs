@@ -319,7 +319,7 @@ async fn answers_are_web3signers_but_for_the_listed_differences() {
 
         let (expected_status, expected_meaning) = expected(line);
         if *expected_status != status
-            || expected_meaning.is_some_and(|it| it != meaning(path, &answer))
+            || expected_meaning.is_some_and(|expected| expected != meaning(path, &answer))
         {
             wrong.push(format!("{}: {status} {answer:.200}", line["id"]));
         }

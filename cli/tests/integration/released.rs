@@ -338,10 +338,12 @@ fn commands_and_flags_of_the_last_release_are_still_taken() {
 fn defined_flags(help: &str) -> BTreeSet<String> {
     let flags = help.lines().flat_map(|line| {
         let aliases = line.split_once("[alias").map_or("", |(_, rest)| rest);
-        let names = line.split_whitespace().take_while(|it| it.starts_with('-'));
+        let names = line
+            .split_whitespace()
+            .take_while(|word| word.starts_with('-'));
         names.chain(aliases.split_whitespace())
     });
-    let names = flags.filter_map(|it| it.split(['[', ']', ',', '=']).next());
+    let names = flags.filter_map(|flag| flag.split(['[', ']', ',', '=']).next());
     names.map(str::to_owned).collect()
 }
 

@@ -44,7 +44,11 @@ impl Drill {
     /// Runs one step of the restore by hand, and returns its output.
     fn step(&self, name: &str) -> String {
         let mut steps = include_str!("restore-by-hand.sh").split("\n## ");
-        self.run(steps.find_map(|it| it.strip_prefix(name)).unwrap())
+        self.run(
+            steps
+                .find_map(|section| section.strip_prefix(name))
+                .unwrap(),
+        )
     }
 
     fn run(&self, script: &str) -> String {

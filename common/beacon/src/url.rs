@@ -18,8 +18,9 @@ pub fn check_url(url: &str) -> Result<()> {
         bail!("{URL} must begin with http:// or https://, as in http://localhost:5052");
     };
     let authority = rest.split('/').next().unwrap_or_default();
-    let is_valid =
-        |it: Authority| !it.host().is_empty() && (it.port().is_some() || it.host() == authority);
+    let is_valid = |other: Authority| {
+        !other.host().is_empty() && (other.port().is_some() || other.host() == authority)
+    };
     if !authority.parse().is_ok_and(is_valid) {
         bail!(
             "{URL} needs a valid host and port, as in http://localhost:5052; put commas between URLs"

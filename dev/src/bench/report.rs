@@ -315,7 +315,10 @@ impl Report {
             ),
         ];
 
-        lines.extend(self.conditions.map(|it| format!("measured with: {it}")));
+        lines.extend(
+            self.conditions
+                .map(|conditions| format!("measured with: {conditions}")),
+        );
         for (name, duty) in self.all_duties() {
             if let Some(error) = &duty.first_error {
                 lines.push(format!("first error of {name}: {error}"));

@@ -52,7 +52,7 @@ pub(super) async fn import_missing(options: &DevOptions, admin: &ClusterClient) 
 
     let imported: BTreeSet<PublicKey> = statuses
         .iter()
-        .filter_map(|it| it.pubkey.as_ref()?.parse().ok())
+        .filter_map(|key| key.pubkey.as_ref()?.parse().ok())
         .collect();
     for endpoint in admin.endpoints() {
         let node = admin.only(endpoint);
@@ -67,7 +67,7 @@ pub(super) async fn import_missing(options: &DevOptions, admin: &ClusterClient) 
 }
 
 pub fn check_imported(statuses: &[KeyStatus]) -> Result<()> {
-    if let Some(failed) = statuses.iter().find(|it| it.status == "error") {
+    if let Some(failed) = statuses.iter().find(|key| key.status == "error") {
         bail!(
             "key {} cannot be imported: {}",
             failed.pubkey.as_deref().unwrap_or_default(),

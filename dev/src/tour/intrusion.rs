@@ -89,7 +89,9 @@ impl Tour {
 
         let promise = "a dishonest host gets no exit";
         let settings = member.config.keys.threshold.as_ref();
-        if settings.is_some_and(|it| it.limits.check(&self.key, Purpose::Exit, 0).is_ok()) {
+        if settings
+            .is_some_and(|settings| settings.limits.check(&self.key, Purpose::Exit, 0).is_ok())
+        {
             scorecard.skip(promise, "keys.threshold.exits allows it");
         } else {
             scorecard.record_step(promise, self.check_exit(member, epoch).await);

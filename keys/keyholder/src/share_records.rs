@@ -112,7 +112,9 @@ impl ShareRecords {
         }
 
         for (slot, dealing, sealed) in shares {
-            let accepted = loaded.stored(&sealed.public_key).and_then(|it| it.share);
+            let accepted = loaded
+                .stored(&sealed.public_key)
+                .and_then(|record| record.share);
             if accepted.is_some_and(|share| share.dealing == dealing) {
                 loaded.shares.insert(sealed.public_key, (slot, sealed));
             } else {

@@ -100,7 +100,10 @@ impl SlotFile {
         for (index, slot) in slots.iter().enumerate().skip(1) {
             if is_empty(slot) {
                 free.push(index);
-            } else if record_in(slot).and_then(|it| load(index, it)).is_none() {
+            } else if record_in(slot)
+                .and_then(|record| load(index, record))
+                .is_none()
+            {
                 return Err(damage_error(index, id.is_some()));
             }
         }

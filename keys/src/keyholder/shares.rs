@@ -119,8 +119,13 @@ impl Order {
         match self {
             Self::Inspect { keys, .. } => keys.clone(),
             Self::Stop { keys, .. } => keys.iter().map(|(key, _)| *key).collect(),
-            Self::Accept { shares, .. } => shares.iter().map(|(it, _)| it.public_key).collect(),
-            Self::Raise { histories } => histories.iter().map(|it| it.public_key).collect(),
+            Self::Accept { shares, .. } => shares
+                .iter()
+                .map(|(history, _)| history.public_key)
+                .collect(),
+            Self::Raise { histories } => {
+                histories.iter().map(|history| history.public_key).collect()
+            }
             Self::CorrectFloors { .. } | Self::BoundFloor(_) => Vec::new(),
         }
     }

@@ -45,7 +45,10 @@ impl OwnHolder {
     /// A rolling restart waits for readiness, and must not go on while a holder is missing.
     pub(super) fn not_ready_reason(&self) -> Option<String> {
         let health = self.health.lock();
-        if health.counts.is_some_and(|it| it.sealed <= it.open) {
+        if health
+            .counts
+            .is_some_and(|counts| counts.sealed <= counts.open)
+        {
             return None;
         }
         let reason = health.error.as_deref().unwrap_or("being opened");
@@ -157,7 +160,7 @@ impl KeyLoader {
                 );
             }
             let mut health = holder.health.lock();
-            if let Some((_, result)) = health.own_keys.iter_mut().find(|(it, _)| *it == key) {
+            if let Some((_, result)) = health.own_keys.iter_mut().find(|(named, _)| *named == key) {
                 *result = error;
             }
         }

@@ -57,7 +57,8 @@ impl Tally {
     #[must_use]
     pub fn has_mismatch(&self) -> bool {
         let mut pairs = self.partials.windows(2);
-        !self.failed.is_empty() || pairs.any(|it| it[0].1.share.dealing != it[1].1.share.dealing)
+        !self.failed.is_empty()
+            || pairs.any(|pair| pair[0].1.share.dealing != pair[1].1.share.dealing)
     }
 
     fn members(&self, group: Group) -> impl Iterator<Item = &(u64, Partial)> {
@@ -71,7 +72,9 @@ impl Tally {
             let mut shares = self.members(*group).map(|(_, partial)| partial.share);
             shares.next().is_some_and(|first| {
                 group.count_ones() as usize == threshold(first.holders.into())
-                    && shares.all(|it| (it.dealing, it.holders) == (first.dealing, first.holders))
+                    && shares.all(|share| {
+                        (share.dealing, share.holders) == (first.dealing, first.holders)
+                    })
             })
         };
 
@@ -80,7 +83,7 @@ impl Tally {
             .filter(is_threshold)
             .min_by_key(|group| {
                 self.members(*group)
-                    .filter(|it| liars.contains(&it.0))
+                    .filter(|partial| liars.contains(&partial.0))
                     .count()
             })
     }
@@ -89,7 +92,7 @@ impl Tally {
         let holders = self.members(group).next()?.1.share.holders;
         let partials = self
             .members(group)
-            .map(|(_, it)| (it.share.position, &it.signature));
+            .map(|(_, partial)| (partial.share.position, &partial.signature));
         let combined = Combined::of(holders, &partials.into_iter().collect::<Vec<_>>())?;
         Some((self.public_key, self.root, combined))
     }

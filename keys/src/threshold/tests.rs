@@ -50,7 +50,7 @@ fn assert_every_subset_signs(secret: &SecretKey, root: Root, expected: Signature
     for holders in 3..=7 {
         let all = partials(secret, holders, root);
         let of_subset = |subset: u8| {
-            let is_member = |it: &&Partial| subset >> (it.share.position - 1) & 1 == 1;
+            let is_member = |partial: &&Partial| subset >> (partial.share.position - 1) & 1 == 1;
             tally(secret, root, all.iter().filter(is_member).copied())
         };
         let mut tallies: Vec<_> = (0..1 << holders).map(of_subset).collect();
@@ -117,12 +117,12 @@ fn outside_the_group() -> PartialSignature {
 #[test]
 fn a_liar_is_named_and_the_others_sign() {
     let lies: [fn(&mut Partial); 6] = [
-        |it| it.signature = PartialSignature([0xff; 192]),
-        |it| it.signature = outside_the_group(),
-        |it| it.signature = partials(&interop_secret(9), 4, ROOT)[0].signature,
-        |it| it.share.position = 1,
-        |it| it.share.position = 0,
-        |it| it.share.position = it.share.holders,
+        |partial| partial.signature = PartialSignature([0xff; 192]),
+        |partial| partial.signature = outside_the_group(),
+        |partial| partial.signature = partials(&interop_secret(9), 4, ROOT)[0].signature,
+        |partial| partial.share.position = 1,
+        |partial| partial.share.position = 0,
+        |partial| partial.share.position = partial.share.holders,
     ];
     let secrets = [0, 1, 2].map(interop_secret);
 
@@ -135,7 +135,7 @@ fn a_liar_is_named_and_the_others_sign() {
 
         assert_eq!(combine_all(&mut tallies.each_mut()), BTreeSet::from([2]));
         assert_eq!(
-            tallies.map(|it| it.signature().unwrap()),
+            tallies.map(|tally| tally.signature().unwrap()),
             secrets.each_ref().map(whole)
         );
     }

@@ -38,7 +38,7 @@ impl Config {
             (
                 keys.keyholder
                     .as_ref()
-                    .is_none_or(|it| it.enclave.is_some()),
+                    .is_none_or(|keyholder| keyholder.enclave.is_some()),
                 "keys.keyholder.address",
                 "threshold keys need a keyholder with a file for its shares and watermarks, which \
                  an enclave lacks; set this to `child`, or to the socket of a keyholder",

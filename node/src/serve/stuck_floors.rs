@@ -32,7 +32,9 @@ fn find(cluster: &Cluster) -> Option<StuckFloor> {
     }
 
     cluster.read(|state| {
-        let validators = state.validators().map(|(_, it)| (it.history, it.floor));
+        let validators = state
+            .validators()
+            .map(|(_, validator)| (validator.history, validator.floor));
         stuck_floor(state.timeline(), validators, now_ms())
     })
 }

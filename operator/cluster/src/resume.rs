@@ -167,9 +167,11 @@ async fn check_holders(
     client: &ClusterClient,
     notify: Notify<'_>,
 ) -> std::result::Result<(), String> {
-    let view = View::take(client, &[]).await.map_err(|it| one_line(&it))?;
+    let view = View::take(client, &[])
+        .await
+        .map_err(|error| one_line(&error))?;
     view.require_holders(view.hosts().len())
-        .map_err(|it| one_line(&it))?;
+        .map_err(|error| one_line(&error))?;
     if view.keys().values().any(KeyView::needs_repair) {
         notify(Notice::HolderLacksShares);
     }

@@ -100,7 +100,11 @@ pub fn create(dir: &Path, cluster: &NewCluster, warn: Warn<'_>) -> JobResult<Cre
         genesis_validators_root: cluster.genesis_validators_root.map(|root| root.to_string()),
         genesis_time: cluster.genesis_time,
         nodes: plan_nodes(cluster)?,
-        clients: cluster.clients.iter().map(|it| it.name.clone()).collect(),
+        clients: cluster
+            .clients
+            .iter()
+            .map(|client| client.name.clone())
+            .collect(),
         admin: cluster.admin.clone(),
         further_admins: Vec::new(),
         limited_roles: BTreeMap::new(),

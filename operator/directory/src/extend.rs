@@ -126,7 +126,10 @@ pub fn cancel_node(plan: &mut Plan, id: u64, dir: &Path) -> JobResult<()> {
         return plan.check().map_err(usage);
     }
 
-    let position = plan.nodes.iter().position(|it| it.id == id && it.joins);
+    let position = plan
+        .nodes
+        .iter()
+        .position(|node| node.id == id && node.joins);
     let Some(position) = position else {
         return Err(usage(format!(
             "--cancel {id}: give the id of a node that `consigner init node` has written"
@@ -192,7 +195,7 @@ fn new_node(dir: &Path, new: &NewNode, plan: &Plan) -> JobResult<Node> {
         other.host.shares_machine_with(&new.host)
             && (other.runs_in_folder || Some(other.id) != new.replaces)
     };
-    let replaced = plan.nodes.iter().find(|it| Some(it.id) == new.replaces);
+    let replaced = plan.nodes.iter().find(|node| Some(node.id) == new.replaces);
     Ok(Node {
         id,
         host: new.host.clone(),

@@ -140,9 +140,9 @@ impl Goal {
 
     /// The timer that is to be installed. The others are only updated where they are found.
     pub fn backup_timer(&self) -> Option<(&Service, &Target)> {
-        self.targets
-            .iter()
-            .find(|(it, target)| matches!(it, Service::BackupTimer(_)) && !target.is_optional)
+        self.targets.iter().find(|(service, target)| {
+            matches!(service, Service::BackupTimer(_)) && !target.is_optional
+        })
     }
 
     pub fn node(&self, id: u64) -> Option<&Node> {

@@ -24,7 +24,7 @@ pub fn checksums(plan: &Plan) -> Result<Vec<(String, String)>> {
             overlay.write_into(&texts::base_node_config(plan, node))?,
             expanded_config(plan, node, overlay.tree.clone())?,
         ];
-        checksums.extend(forms.map(|it| (texts::config_file(node), checksum(it))));
+        checksums.extend(forms.map(|form| (texts::config_file(node), checksum(form))));
     }
     Ok(checksums)
 }
@@ -79,7 +79,7 @@ pub fn check_no_ignored_removal(plan: &Plan) -> JobResult<()> {
     drop_empty_values(&mut shared, "");
     let followed = Overlay::new(shared).removals();
 
-    let Some((path, line)) = removals.iter().find(|it| !followed.contains(it)) else {
+    let Some((path, line)) = removals.iter().find(|removal| !followed.contains(removal)) else {
         return Ok(());
     };
     Err(usage(format!(

@@ -72,7 +72,7 @@ pub fn has_new_files(plan: &Plan, dir: &Path) -> Result<bool> {
             .nodes
             .iter()
             .map(|node| dir.join(node.name()).join(&file));
-        if !copies.all(|copy| batch::read_bytes(&copy).is_ok_and(|it| it == content)) {
+        if !copies.all(|copy| batch::read_bytes(&copy).is_ok_and(|bytes| bytes == content)) {
             return Ok(true);
         }
     }

@@ -160,7 +160,7 @@ impl Node {
 
     /// The nodes whose place it takes, the latest first.
     pub fn predecessors(&self) -> impl Iterator<Item = &Self> {
-        std::iter::successors(self.replaces.as_deref(), |it| it.replaces.as_deref())
+        std::iter::successors(self.replaces.as_deref(), |node| node.replaces.as_deref())
     }
 }
 

@@ -123,10 +123,10 @@ impl<'a> Directory<'a> {
 
     /// The machines on which a node of a cluster before this one may run.
     pub fn former_hosts(&self) -> Vec<String> {
-        let hosts = self.plan.restores.iter().flat_map(|it| &it.hosts);
+        let hosts = self.plan.restores.iter().flat_map(|cluster| &cluster.hosts);
         hosts
             .filter(|_| !self.is_trial())
-            .map(|it| it.machine().to_owned())
+            .map(|host| host.machine().to_owned())
             .collect()
     }
 
@@ -173,8 +173,8 @@ impl<'a> Directory<'a> {
             .map(|name| format!("clients/{name}"));
         let folders = [String::new()].into_iter().chain(nodes).chain(clients);
         folders
-            .map(|it| self.dir.join(it))
-            .filter(|it| it.exists())
+            .map(|folder| self.dir.join(folder))
+            .filter(|path| path.exists())
             .collect()
     }
 
@@ -184,16 +184,16 @@ impl<'a> Directory<'a> {
         files.extend(
             Principal::all(&self.plan)
                 .into_iter()
-                .map(|it| it.cert_file),
+                .map(|principal| principal.cert_file),
         );
         files.extend(
             self.plan
                 .active_clients()
-                .map(|it| texts::client_profile_file(it)),
+                .map(|client| texts::client_profile_file(client)),
         );
         let contents = files
             .iter()
-            .flat_map(|it| batch::read_bytes(&self.dir.join(it)));
+            .flat_map(|file| batch::read_bytes(&self.dir.join(file)));
 
         let of_nodes = self
             .plan
@@ -267,7 +267,7 @@ impl<'a> Directory<'a> {
             self.check_credentials(&Principal::client(name))?;
             let folder = format!("clients/{name}");
             let metrics = Some(crate::sidecar::METRICS_FILE)
-                .filter(|it| self.dir.join(&folder).join(it).exists());
+                .filter(|file| self.dir.join(&folder).join(file).exists());
             let files = self.read(
                 &folder,
                 CALLER_FILES.into_iter().chain(metrics),
@@ -336,11 +336,11 @@ impl<'a> Directory<'a> {
     fn check_credentials(&self, principal: &Principal) -> JobResult<()> {
         let check = || -> Result<()> {
             let [cert, key] =
-                [&principal.cert_file, &principal.key_file].map(|it| self.dir.join(it));
+                [&principal.cert_file, &principal.key_file].map(|file| self.dir.join(file));
             pem::private_key(&key)?;
             let leaf = pem::certificates(&cert)?
                 .first()
-                .and_then(|it| CertificateInfo::parse(it));
+                .and_then(|certificate| CertificateInfo::parse(certificate));
             // An operator's own key may be of a kind that `init` does not sign with.
             if !leaf.is_some_and(|leaf| Key::read(&key).map_or(true, |key| key.fits(&leaf))) {
                 bail!(
@@ -402,14 +402,16 @@ impl<'a> Directory<'a> {
         };
 
         let mut tls = batch::list(&folder.join("tls"))?;
-        tls.retain(|it| !it.starts_with('.') && (it.ends_with(".pem") || it.ends_with(".key")));
+        tls.retain(|name| {
+            !name.starts_with('.') && (name.ends_with(".pem") || name.ends_with(".key"))
+        });
         let mut shared = shared::list_files(&folder)?;
         // The operator may have taken these off the hosts.
         shared.retain(|file| !master_key::is_numbered(file) || is_named(file, ""));
         let (mut reloaded, mut at_start): (Vec<_>, Vec<_>) = shared.into_iter().partition(|file| {
             ["api.tls.", "peer.tls.", "token-door.tls."]
                 .iter()
-                .any(|it| is_named(file, it))
+                .any(|prefix| is_named(file, prefix))
         });
         reloaded.extend(tls.iter().map(|file| format!("tls/{file}")));
         reloaded.extend(
@@ -460,7 +462,7 @@ impl<'a> Directory<'a> {
 }
 
 fn describe_node(node: &Node) -> goal::Node {
-    let mut replaces: Vec<_> = node.predecessors().map(|it| it.id).collect();
+    let mut replaces: Vec<_> = node.predecessors().map(|node| node.id).collect();
     replaces.reverse();
     goal::Node {
         id: node.id,

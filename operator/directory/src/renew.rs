@@ -258,7 +258,8 @@ fn check_signed(principal: &Principal, key: &Key, batch: &Batch) -> Result<()> {
     }
 
     let has_uri = |uri| {
-        PeerCertificate::parse(&leaf.der.as_slice().into()).is_ok_and(|it| it.uris.contains(uri))
+        PeerCertificate::parse(&leaf.der.as_slice().into())
+            .is_ok_and(|certificate| certificate.uris.contains(uri))
     };
     if let Some(uri) = principal.subject.uris.iter().find(|uri| !has_uri(*uri)) {
         bail!(

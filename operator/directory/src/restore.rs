@@ -117,16 +117,16 @@ fn change_hosts(plan: &mut Plan, hosts: &[Host], warn: Warn<'_>) -> JobResult<()
     for host in hosts {
         let kept = former
             .iter()
-            .find(|it| it.host.authority() == host.authority());
-        let neighbours = hosts.iter().filter(|it| it.shares_machine_with(host));
-        let listen = host.listen.or(kept.and_then(|it| it.host.listen));
+            .find(|node| node.host.authority() == host.authority());
+        let neighbours = hosts.iter().filter(|other| other.shares_machine_with(host));
+        let listen = host.listen.or(kept.and_then(|node| node.host.listen));
         plan.nodes.push(Node {
-            id: kept.map_or(plan.last_id().saturating_add(1), |it| it.id),
+            id: kept.map_or(plan.last_id().saturating_add(1), |node| node.id),
             host: Host {
                 listen,
                 ..host.clone()
             },
-            runs_in_folder: neighbours.count() > 1 || kept.is_some_and(|it| it.runs_in_folder),
+            runs_in_folder: neighbours.count() > 1 || kept.is_some_and(|node| node.runs_in_folder),
             joins: true,
             replaces: None,
         });
@@ -160,7 +160,11 @@ fn former_cluster(old: &Plan, dir: &Path) -> Result<FormerCluster> {
 fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
     let cluster = old.cluster_id.parse()?;
     let mut nodes = nodes_of_folders(dir)?;
-    nodes.extend(old.nodes.iter().map(|it| (it.id, Some(it.host.clone()))));
+    nodes.extend(
+        old.nodes
+            .iter()
+            .map(|node| (node.id, Some(node.host.clone()))),
+    );
 
     let mut members = Vec::new();
     let mut left = BTreeSet::new();
@@ -170,10 +174,10 @@ fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
             continue;
         };
         let hosts = left_behind(&host, new).into_iter().chain([host]);
-        members.extend(hosts.map(|it| OldMember {
+        members.extend(hosts.map(|host| OldMember {
             cluster,
             node,
-            peer_addr: it.peer_addr(),
+            peer_addr: host.peer_addr(),
         }));
     }
 
@@ -184,10 +188,12 @@ fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
 
 /// The machine of an old node by its address, if the new plan gives its name to another one.
 fn left_behind(host: &Host, new: &Plan) -> Option<Host> {
-    let address = host.source_ip().filter(|it| !it.is_unspecified())?;
-    let mut namesakes = new.nodes.iter().filter(|it| it.host.name == host.name);
+    let address = host
+        .source_ip()
+        .filter(|address| !address.is_unspecified())?;
+    let mut namesakes = new.nodes.iter().filter(|node| node.host.name == host.name);
     namesakes
-        .any(|it| it.host.source_ip() != Some(address))
+        .any(|node| node.host.source_ip() != Some(address))
         .then(|| Host {
             name: address.to_string(),
             ..host.clone()
@@ -209,8 +215,12 @@ fn nodes_of_folders(dir: &Path) -> Result<BTreeMap<u64, Option<Host>>> {
         } else if file.exists() {
             let settings = config::gather(&file, [], &[]);
             let listeners = settings.texts("api.listen");
-            let addresses = listeners.iter().flat_map(|it| it.parse::<SocketAddr>());
-            let listen = addresses.map(|it| it.ip()).find(|it| !it.is_unspecified());
+            let addresses = listeners
+                .iter()
+                .flat_map(|listener| listener.parse::<SocketAddr>());
+            let listen = addresses
+                .map(|address| address.ip())
+                .find(|address| !address.is_unspecified());
             let urls = settings.texts("api.advertise-url");
             let hosts = urls.iter().flat_map(|url| Host::parse(url));
             nodes.extend(hosts.map(|host| (id, Some(Host { listen, ..host }))));

@@ -34,7 +34,8 @@ impl Revision {
         let [cluster, number, id] = line.split_whitespace().collect::<Vec<_>>()[..] else {
             return None;
         };
-        let is_id = |it: &str| it.len() == ID_DIGITS && it.bytes().all(|c| c.is_ascii_hexdigit());
+        let is_id =
+            |word: &str| word.len() == ID_DIGITS && word.bytes().all(|c| c.is_ascii_hexdigit());
         (is_id(cluster) && is_id(id)).then_some(Self {
             cluster: cluster.to_owned(),
             number: number.parse().ok()?,
@@ -67,7 +68,7 @@ impl Revisions {
     pub fn write(&self, folders: &[PathBuf]) -> Result<()> {
         for folder in folders
             .iter()
-            .filter(|it| Self::read(it).as_ref() != Ok(self))
+            .filter(|path| Self::read(path).as_ref() != Ok(self))
         {
             let file = folder.join(FILE);
             durable::replace(&file, self.to_string().as_bytes(), PUBLIC)
@@ -79,15 +80,20 @@ impl Revisions {
     /// Adds a revision, unless the last one has this content.
     pub fn advance(&mut self, cluster: &str, content: &str) {
         let id_after = |parent: Option<&Revision>| {
-            let parent = parent.map_or(cluster, |it| &it.id);
+            let parent = parent.map_or(cluster, |revision| &revision.id);
             checksum(format!("{parent} {content}"))[..ID_DIGITS].to_owned()
         };
         let unchanged = id_after(self.0.iter().nth_back(1));
-        if self.last().is_some_and(|it| it.id == unchanged) {
+        if self.last().is_some_and(|revision| revision.id == unchanged) {
             return;
         }
 
-        let highest = self.0.iter().map(|it| it.number).max().unwrap_or(0);
+        let highest = self
+            .0
+            .iter()
+            .map(|revision| revision.number)
+            .max()
+            .unwrap_or(0);
         self.0.push(Revision {
             cluster: cluster.to_owned(),
             number: highest.saturating_add(1),
@@ -115,9 +121,13 @@ impl Revisions {
 
 impl fmt::Display for Revisions {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
-            .iter()
-            .try_for_each(|it| writeln!(formatter, "{} {} {}", it.cluster, it.number, it.id))
+        self.0.iter().try_for_each(|revision| {
+            writeln!(
+                formatter,
+                "{} {} {}",
+                revision.cluster, revision.number, revision.id
+            )
+        })
     }
 }
 

@@ -204,7 +204,7 @@ pub fn node_overlay(plan: &Plan, node: &Node) -> Result<Overlay> {
     let name = &node.host.name;
     if !hosts
         .iter()
-        .any(|it| it == "*" || it == "all" || it.eq_ignore_ascii_case(name))
+        .any(|allowed| allowed == "*" || allowed == "all" || allowed.eq_ignore_ascii_case(name))
     {
         hosts.push(name.clone());
         overlay.tree.set(HOSTS, Tree::list(hosts));

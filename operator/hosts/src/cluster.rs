@@ -39,7 +39,7 @@ pub struct Cluster {
 impl Cluster {
     pub async fn ask(client: &ClusterClient) -> Self {
         let endpoints = admin::endpoints(client).await;
-        let ids = endpoints.iter().flat_map(|it| &it.cluster);
+        let ids = endpoints.iter().flat_map(|endpoint| &endpoint.cluster);
         let mut cluster = Self {
             ids: ids
                 .map(|id| id.trim_start_matches("0x").to_owned())
@@ -65,8 +65,8 @@ impl Cluster {
 
         // A node that is cut off, or was removed, knows only an old membership.
         let newest = statuses.iter().max_by_key(|(_, status)| {
-            let own = status.reports().find(|it| it.id == status.node);
-            own.map(|it| (it.ready, it.applied_index, it.leader == Some(it.id)))
+            let own = status.reports().find(|node| node.id == status.node);
+            own.map(|node| (node.ready, node.applied_index, node.leader == Some(node.id)))
         });
         if let Some((url, status)) = newest.filter(|_| !cluster.is_divided) {
             cluster.read(&client.only(url), status).await;
@@ -131,22 +131,26 @@ impl Cluster {
             self.capacity.ready.extend(trouble.is_none().then_some(id));
         }
 
-        let reported = health.holders.as_ref().map(|it| reported_split(status, it));
+        let reported = health
+            .holders
+            .as_ref()
+            .map(|holder| reported_split(status, holder));
         self.capacity.splits.extend(reported.clone());
         // Also if this node reports no holders, which would spare it a repair.
         if !client.has_threshold_keys() {
             return;
         }
         match View::take(client, &[]).await {
-            Ok(view) => {
-                self.read_holders(&view, &reported.map(|it| it.holders).unwrap_or_default())
-            }
+            Ok(view) => self.read_holders(
+                &view,
+                &reported.map(|split| split.holders).unwrap_or_default(),
+            ),
             Err(error) if error.is_forbidden() => {}
             Err(error) => {
                 self.error = Some(one_line(&error));
-                self.capacity.splits.extend(reported.map(|it| Split {
+                self.capacity.splits.extend(reported.map(|split| Split {
                     holders: BTreeSet::new(),
-                    ..it
+                    ..split
                 }));
             }
         }
@@ -160,7 +164,7 @@ impl Cluster {
 
         let hosts = view.hosts();
         // A holder learns of a new administrator only by a restart, and one that leaves is not listed.
-        let vouched_for = signers - &hosts.iter().filter_map(|it| it.node).collect();
+        let vouched_for = signers - &hosts.iter().filter_map(|host| host.node).collect();
         for key in view.keys().values() {
             self.needs_repair |= key.needs_repair();
             if key.custody().is_logged() {
@@ -168,7 +172,11 @@ impl Cluster {
                     .best_dealing()
                     .unwrap_or((vec![], threshold(hosts.len())));
                 let mut holders = vouched_for.clone();
-                holders.extend(positions.into_iter().filter_map(|it| hosts[it].node));
+                holders.extend(
+                    positions
+                        .into_iter()
+                        .filter_map(|position| hosts[position].node),
+                );
                 self.capacity.splits.insert(Split { holders, needed });
             }
         }
@@ -178,9 +186,9 @@ impl Cluster {
 fn reported_split(status: &ClusterStatus, health: &HolderHealth) -> Split {
     let signers = status
         .reports()
-        .filter(|it| health.signers.contains(&it.member.name));
+        .filter(|node| health.signers.contains(&node.member.name));
     Split {
-        holders: signers.map(|it| it.id).collect(),
+        holders: signers.map(|node| node.id).collect(),
         needed: health.needed,
     }
 }

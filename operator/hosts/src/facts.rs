@@ -169,9 +169,9 @@ impl Found {
         let head = self.text(PROFILE).lines().next().unwrap_or_default();
         let named = head
             .strip_prefix("# Client ")
-            .and_then(|it| it.split_once(" of cluster "));
+            .and_then(|head| head.split_once(" of cluster "));
         let named = named.map(|(_, cluster)| cluster.trim().to_owned());
-        named.or(self.revision(service).map(|it| it.cluster))
+        named.or(self.revision(service).map(|revision| revision.cluster))
     }
 
     /// The cluster and the id that a node's configuration names.

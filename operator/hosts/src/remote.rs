@@ -283,7 +283,10 @@ impl Login {
             .context("install OpenSSH's client, because ssh cannot be run")?;
 
         let mut input = child.stdin.take().context("ssh has no input")?;
-        let password = self.sudo_password.as_ref().map_or("", |it| it.as_str());
+        let password = self
+            .sudo_password
+            .as_ref()
+            .map_or("", |password| password.as_str());
         for part in [password, "\n"] {
             let _broken_pipe = input.write_all(part.as_bytes()).await;
         }

@@ -146,7 +146,7 @@ impl Run<'_> {
                 Ok(found) if self.options.overwrite => {
                     if let Some(other) = found
                         .revision(service)
-                        .filter(|it| it.cluster == goal.cluster)
+                        .filter(|revision| revision.cluster == goal.cluster)
                     {
                         goal.revisions.supersede(&other, &goal.content);
                     }
@@ -218,7 +218,7 @@ impl Run<'_> {
             .outcome
             .done
             .iter()
-            .any(|it| matches!(it.action, Action::Copy(..)))
+            .any(|step| matches!(step.action, Action::Copy(..)))
         {
             tokio::time::sleep(RELOAD_TIME).await;
         }

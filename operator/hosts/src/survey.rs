@@ -68,9 +68,12 @@ pub async fn look_at(login: &Login, goal: &Goal, host: &str, service: &Service) 
 
 fn is_settled(goal: &Goal, Facts { services, cluster }: &Facts) -> bool {
     goal.nodes.iter().all(|node| {
-        let runs = services[&Service::Node(node.id)].as_ref().is_ok_and(|it| {
-            it.state == State::Running && it.node() == Some((goal.cluster.clone(), node.id))
-        });
+        let runs = services[&Service::Node(node.id)]
+            .as_ref()
+            .is_ok_and(|found| {
+                found.state == State::Running
+                    && found.node() == Some((goal.cluster.clone(), node.id))
+            });
         let serves = cluster.is_ready(node.id) && cluster.leader.is_some();
         !runs || serves || cluster.waiting.contains(&node.id)
     })

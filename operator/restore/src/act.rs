@@ -83,8 +83,8 @@ impl<S: Site> Restorer<'_, S> {
         let view = retry(STARTING_TIME.min(tools.wait), |_| true, look).await?;
         if !self.is_dry && !job.record.is_complete(&job.goal.dir) {
             // A backup of this cluster may have them, even if they are deleted from it now.
-            let listed = deleted.iter().filter(|it| view.entry(it).is_some());
-            Record::update(&job.goal.dir, |it| it.deleted_later.extend(listed))?;
+            let listed = deleted.iter().filter(|key| view.entry(key).is_some());
+            Record::update(&job.goal.dir, |record| record.deleted_later.extend(listed))?;
         }
 
         // The steps that are left delete a key that still waits for its shares.
@@ -110,7 +110,7 @@ impl<S: Site> Restorer<'_, S> {
             addresses: facts
                 .members(job)
                 .into_iter()
-                .map(|it| it.peer_addr)
+                .map(|member| member.peer_addr)
                 .collect(),
         })?;
 
@@ -123,7 +123,7 @@ impl<S: Site> Restorer<'_, S> {
             record.backup = Some(
                 job.backup
                     .as_ref()
-                    .map_or("none", |it| &it.checksum)
+                    .map_or("none", |backup| &backup.checksum)
                     .to_owned(),
             );
         })?;
@@ -133,8 +133,9 @@ impl<S: Site> Restorer<'_, S> {
     async fn start(&mut self, id: u64, facts: &Facts) -> Result<()> {
         let job = self.job;
         let host = job.goal.host_of(id);
-        let installed = facts.host(host).map(|it| &it.installed);
-        let installed = installed.filter(|it| it.node.is_some_and(|it| it.cluster == job.cluster));
+        let installed = facts.host(host).map(|host| &host.installed);
+        let installed =
+            installed.filter(|folder| folder.node.is_some_and(|node| node.cluster == job.cluster));
         if installed.is_none() && job.has_shares && job.reads_disk_of(host) {
             self.site.keep_watermarks(id).await?;
         }
@@ -142,7 +143,7 @@ impl<S: Site> Restorer<'_, S> {
         // A node with data needs no token, and the leader may need that node.
         let command = if id == job.first().id {
             self.site.install(id).await?
-        } else if installed.is_some_and(|it| it.disk.is_some())
+        } else if installed.is_some_and(|folder| folder.disk.is_some())
             || self.await_leader().await?.has_member(id)
         {
             self.site.start(host).await?
@@ -182,8 +183,8 @@ impl<S: Site> Restorer<'_, S> {
         let result = self.tools.resume(&job.goal, &job.resume).await;
         // The job also reports the holders' floors, which the repair sets anew.
         if self.await_leader().await?.is_resumed {
-            return Ok(Record::update(&job.goal.dir, |it| {
-                it.stage = Stage::Resumed
+            return Ok(Record::update(&job.goal.dir, |record| {
+                record.stage = Stage::Resumed
             })?);
         }
         Ok(result?)
@@ -234,7 +235,11 @@ impl<S: Site> Restorer<'_, S> {
     async fn update_clients(&mut self) {
         let Self { tools, job, .. } = *self;
         let mut goal = job.goal.clone();
-        goal.former_clusters = job.replaced().iter().map(|it| hex::encode(it.0)).collect();
+        goal.former_clusters = job
+            .replaced()
+            .iter()
+            .map(|cluster| hex::encode(cluster.0))
+            .collect();
         let facts = survey(tools, &goal, Scope::Files, &BTreeMap::new(), Duration::ZERO).await;
         let plan = consigner_hosts::plan::for_clients(&goal, &job.options, &facts);
         self.left.extend(plan.left.into_iter().map(Problem::Client));
@@ -268,7 +273,7 @@ impl<S: Site> Restorer<'_, S> {
         let host = self.look_again(name).await?;
         let installed = &host.installed;
         let is_whole = installed.node.is_some() && installed.disk.is_some();
-        let was_disabled = marked_folders(self.job, &host).any(|it| it.was_disabled);
+        let was_disabled = marked_folders(self.job, &host).any(|folder| folder.was_disabled);
         if is_whole && !was_disabled && is_of_lost_cluster(self.job, installed) && !host.is_running
         {
             self.by_hand.extend(self.site.start(name).await?);

@@ -98,8 +98,8 @@ pub(crate) struct Progress {
 
 impl Sidecar {
     pub fn new(cluster: ClusterId, profile: &str) -> Self {
-        let words = profile.lines().filter(|it| !it.starts_with('#'));
-        let words = words.flat_map(|it| it.split([' ', '"', '\'', ',']));
+        let words = profile.lines().filter(|line| !line.starts_with('#'));
+        let words = words.flat_map(|word| word.split([' ', '"', '\'', ',']));
         // `init` puts the peers on the port after that of the API.
         let peer_addr = |word: &str| {
             let (name, port) = host::split(word.strip_prefix("https://")?)?;
@@ -153,7 +153,7 @@ impl Folder {
     }
 
     pub fn owner(&self) -> Option<NodeName> {
-        self.node.or(self.disk.as_ref().map(|it| it.owner))
+        self.node.or(self.disk.as_ref().map(|disk| disk.owner))
     }
 }
 
@@ -169,27 +169,34 @@ impl Host {
     }
 
     pub fn disks(&self) -> impl Iterator<Item = &Disk> {
-        self.folders().flat_map(|it| &it.disk)
+        self.folders().flat_map(|folder| &folder.disk)
     }
 
     pub fn traces(&self, job: &Job) -> Traces {
         let mut related = job.replaced();
         related.insert(job.cluster);
         // The machine may once have served a cluster with other keys.
-        let is_related = |it: &&Folder| it.owner().is_none_or(|it| related.contains(&it.cluster));
+        let is_related = |folder: &&Folder| {
+            folder
+                .owner()
+                .is_none_or(|node| related.contains(&node.cluster))
+        };
         let marks = self
             .set_aside
             .iter()
             .filter(is_related)
-            .flat_map(|it| it.successor);
+            .flat_map(|folder| folder.successor);
         let met = self
             .disks()
-            .filter_map(|it| Some(it.source()?.superseded.as_ref()?.by));
+            .filter_map(|disk| Some(disk.source()?.superseded.as_ref()?.by));
 
         Traces {
-            installed: self.installed.node.map(|it| it.cluster),
+            installed: self.installed.node.map(|node| node.cluster),
             is_running: self.is_running,
-            remains: self.folders().find_map(Folder::owner).map(|it| it.cluster),
+            remains: self
+                .folders()
+                .find_map(Folder::owner)
+                .map(|node| node.cluster),
             successors: marks.chain(met).collect(),
         }
     }
@@ -209,16 +216,16 @@ impl Facts {
     /// The backup, and the old disks that could be read.
     pub fn sources<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = &'a Source> {
         let disks = self.reached().flat_map(|(_, host)| host.disks());
-        let disks = disks.filter(|it| it.owner.cluster != job.cluster);
+        let disks = disks.filter(|disk| disk.owner.cluster != job.cluster);
         disks
             .filter_map(Disk::source)
-            .chain(job.backup.iter().map(|it| &it.source))
+            .chain(job.backup.iter().map(|backup| &backup.source))
     }
 
     pub fn hosts_with_sources(&self) -> BTreeSet<String> {
         let read = self
             .reached()
-            .filter(|(_, host)| host.disks().any(|it| it.source().is_some()));
+            .filter(|(_, host)| host.disks().any(|disk| disk.source().is_some()));
         read.map(|(name, _)| name.clone()).collect()
     }
 
@@ -227,18 +234,18 @@ impl Facts {
         let replaced = job.replaced();
         let sources = self
             .sources(job)
-            .filter(|it| replaced.contains(&it.identity.cluster_id));
-        let named = sources.flat_map(|it| &it.restored.old_members);
+            .filter(|source| replaced.contains(&source.identity.cluster_id));
+        let named = sources.flat_map(|source| &source.restored.old_members);
         let mut members: BTreeSet<_> = named.chain(&job.record.members).cloned().collect();
 
         let unstopped = job.unstopped();
         for Sidecar { cluster, nodes } in self
             .sidecars
             .values()
-            .filter(|it| unstopped.contains(&it.cluster))
+            .filter(|sidecar| unstopped.contains(&sidecar.cluster))
         {
             for peer_addr in nodes {
-                if members.iter().all(|it| it.peer_addr != *peer_addr) {
+                if members.iter().all(|member| member.peer_addr != *peer_addr) {
                     members.insert(OldMember {
                         cluster: *cluster,
                         node: UNKNOWN_NODE,
@@ -261,12 +268,21 @@ impl Facts {
             |&OldMember {
                  cluster, node: id, ..
              }| {
-                let mut directories = job.record.earlier.iter().filter(|it| it.cluster == cluster);
+                let mut directories = job
+                    .record
+                    .earlier
+                    .iter()
+                    .filter(|earlier| earlier.cluster == cluster);
                 let mut sources = self
                     .sources(job)
-                    .filter(|it| it.identity.cluster_id == cluster);
-                let has_left = directories.any(|it| it.left.contains(&id))
-                    || sources.any(|it| it.state.node_record(id).is_some_and(|it| it.retired));
+                    .filter(|source| source.identity.cluster_id == cluster);
+                let has_left = directories.any(|earlier| earlier.left.contains(&id))
+                    || sources.any(|source| {
+                        source
+                            .state
+                            .node_record(id)
+                            .is_some_and(|record| record.retired)
+                    });
                 unstopped.contains(&cluster)
                     && !has_left
                     && !found.contains(&NodeName { cluster, id })

@@ -35,13 +35,17 @@ pub(crate) struct Folders<'a> {
 impl Site for Folders<'_> {
     fn host_of(&self, member: &OldMember) -> String {
         let directories = self.job.record.earlier.iter();
-        let mut folders = directories.map(|it| it.dir.join(format!("node{}", member.node)));
-        let folder = folders.find(|it| {
-            describe(it, it)
+        let mut folders =
+            directories.map(|earlier| earlier.dir.join(format!("node{}", member.node)));
+        let folder = folders.find(|path| {
+            describe(path, path)
                 .node
-                .is_some_and(|it| it.cluster == member.cluster)
+                .is_some_and(|node| node.cluster == member.cluster)
         });
-        folder.map_or_else(|| member.peer_addr.clone(), |it| it.display().to_string())
+        folder.map_or_else(
+            || member.peer_addr.clone(),
+            |path| path.display().to_string(),
+        )
     }
 
     async fn look_at(&mut self, host: &str) -> Result<Option<Host>> {
@@ -149,12 +153,12 @@ impl Site for Folders<'_> {
 
     async fn keep_watermarks(&self, id: u64) -> Result<()> {
         let directories = self.job.record.earlier.iter();
-        let folders = directories.map(|it| it.dir.join(format!("node{id}")));
-        let trusted = folders.filter(|it| self.job.reads_disk_of(&it.to_string_lossy()));
+        let folders = directories.map(|earlier| earlier.dir.join(format!("node{id}")));
+        let trusted = folders.filter(|path| self.job.reads_disk_of(&path.to_string_lossy()));
         let data = Path::new(self.job.goal.host_of(id)).join(DATA);
         if let Some(file) = trusted
-            .map(|it| it.join(OLD).join(DATA).join(WATERMARKS))
-            .find(|it| it.exists())
+            .map(|path| path.join(OLD).join(DATA).join(WATERMARKS))
+            .find(|path| path.exists())
         {
             DirBuilder::new()
                 .recursive(true)
@@ -174,7 +178,7 @@ impl Site for Folders<'_> {
 
     async fn start(&self, host: &str) -> Result<ByHand> {
         let folder = Path::new(host);
-        let [config, log] = [NODE_SETTINGS, "log"].map(|it| shell_path(&folder.join(it)));
+        let [config, log] = [NODE_SETTINGS, "log"].map(|file| shell_path(&folder.join(file)));
         Ok((!is_running(folder)).then(|| format!("consigner run --config {config} 2>>{log} &")))
     }
 
@@ -197,7 +201,7 @@ impl Site for Folders<'_> {
 fn describe(folder: &Path, place: &Path) -> Folder {
     let read = |file: &Path| {
         batch::read(file)
-            .map(|it| it.to_string())
+            .map(|text| text.to_string())
             .unwrap_or_default()
     };
     let data = place.join(DATA);
@@ -207,7 +211,7 @@ fn describe(folder: &Path, place: &Path) -> Folder {
         ..Folder::new(
             &read(&folder.join(NODE_SETTINGS)),
             &data.to_string_lossy(),
-            |it| read(&data.join(it)),
+            |file| read(&data.join(file)),
         )
     }
 }

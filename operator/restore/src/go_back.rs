@@ -19,8 +19,11 @@ pub(crate) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
         || facts
             .sidecars
             .values()
-            .any(|it| attempts.contains(&it.cluster))
-        || facts.progress.as_ref().is_some_and(|it| it.is_resumed)
+            .any(|sidecar| attempts.contains(&sidecar.cluster))
+        || facts
+            .progress
+            .as_ref()
+            .is_some_and(|progress| progress.is_resumed)
     {
         return Err(Problem::TooLateToGoBack);
     }
@@ -31,7 +34,7 @@ pub(crate) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
         let is_spared = attempts.len() == 1 && job.node_on(name).is_none();
         let state = host
             .as_ref()
-            .map_or(NewHost::Unknown, |it| state_of(job, it));
+            .map_or(NewHost::Unknown, |host| state_of(job, host));
         if !may_go_back(state, is_spared || job.switched_off.contains(name)) {
             if state == NewHost::Resumed {
                 return Err(Problem::TooLateToGoBack);
@@ -60,22 +63,23 @@ pub(crate) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
         if host
             .installed
             .owner()
-            .is_some_and(|it| attempts.contains(&it.cluster))
+            .is_some_and(|node| attempts.contains(&node.cluster))
         {
             plan.steps.push(Step::on(name, Action::Withdraw));
         }
         if marked_folders(job, host).next().is_some() {
             plan.steps.push(Step::on(name, Action::PutBack));
         }
-        if folder_to_put_back(job, host).is_some_and(|it| it.was_disabled) {
+        if folder_to_put_back(job, host).is_some_and(|folder| folder.was_disabled) {
             plan.warnings.push(Warning::StaysDisabled(name.clone()));
         }
     }
-    plan.steps.sort_by_key(|it| it.action == Action::PutBack);
+    plan.steps
+        .sort_by_key(|step| step.action == Action::PutBack);
     plan.deleted = &job.record.flags.deleted | &facts.deleted;
     if facts
         .reached()
-        .any(|(_, host)| marked_folders(job, host).any(|it| is_of_lost_cluster(job, it)))
+        .any(|(_, host)| marked_folders(job, host).any(|folder| is_of_lost_cluster(job, folder)))
     {
         add_keys(job, facts, &mut plan);
     }
@@ -87,7 +91,7 @@ fn add_keys(job: &Job, facts: &Facts, plan: &mut Plan<'_>) {
     let disks = facts.reached().flat_map(|(_, host)| host.disks());
     let (old, new): (Vec<_>, Vec<_>) = disks
         .filter_map(Disk::source)
-        .partition(|it| Some(it.identity.cluster_id) == job.lost());
+        .partition(|source| Some(source.identity.cluster_id) == job.lost());
 
     let keys = old
         .iter()
@@ -106,28 +110,29 @@ pub(crate) fn marked_folders<'a>(job: &Job, host: &'a Host) -> impl Iterator<Ite
     let attempts = job.attempts();
     // The script of 0.4.0 has left no mark, and its directory has no record of earlier ones.
     let is_of_script = job.record.earlier.is_empty() && host.installed.node.is_none();
-    host.set_aside.iter().filter(move |it| {
-        it.successor
+    host.set_aside.iter().filter(move |folder| {
+        folder
+            .successor
             .map_or(is_of_script, |id| attempts.contains(&id))
     })
 }
 
 /// The one of them that has the lost cluster's node, unless that node runs again.
 pub(crate) fn folder_to_put_back<'a>(job: &Job, host: &'a Host) -> Option<&'a Folder> {
-    marked_folders(job, host).find(|it| is_of_lost_cluster(job, it) && !host.is_running)
+    marked_folders(job, host).find(|folder| is_of_lost_cluster(job, folder) && !host.is_running)
 }
 
 pub(crate) fn is_of_lost_cluster(job: &Job, folder: &Folder) -> bool {
     folder
         .owner()
-        .is_some_and(|it| Some(it.cluster) == job.lost())
+        .is_some_and(|node| Some(node.cluster) == job.lost())
 }
 
 fn state_of(job: &Job, host: &Host) -> NewHost {
     let attempts = job.attempts();
     let disks = host
         .disks()
-        .filter(|it| attempts.contains(&it.owner.cluster));
+        .filter(|disk| attempts.contains(&disk.owner.cluster));
     let states = disks.map(|disk| match disk.source() {
         Some(source) if source.state.awaits_first_resume() => NewHost::NeverSigned,
         Some(_) => NewHost::Resumed,

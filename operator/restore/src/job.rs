@@ -42,7 +42,9 @@ impl Job {
     /// The given backup, if the first node was restored without it.
     pub(crate) fn unused_backup(&self) -> Option<&Backup> {
         let used = self.record.backup.as_ref()?;
-        self.backup.as_ref().filter(|it| it.checksum != *used)
+        self.backup
+            .as_ref()
+            .filter(|backup| backup.checksum != *used)
     }
 
     pub fn first(&self) -> &Node {
@@ -50,7 +52,7 @@ impl Job {
     }
 
     pub(crate) fn node_on(&self, host: &str) -> Option<u64> {
-        let mut ids = self.goal.nodes.iter().map(|it| it.id);
+        let mut ids = self.goal.nodes.iter().map(|node| node.id);
         ids.find(|id| self.goal.host_of(*id) == host)
     }
 
@@ -63,7 +65,7 @@ impl Job {
 
     /// All clusters whose place this one takes.
     pub(crate) fn replaced(&self) -> BTreeSet<ClusterId> {
-        let earlier = self.record.earlier.iter().map(|it| it.cluster);
+        let earlier = self.record.earlier.iter().map(|earlier| earlier.cluster);
         earlier.chain(self.unstopped()).collect()
     }
 
@@ -74,7 +76,7 @@ impl Job {
             self.record
                 .earlier
                 .iter()
-                .any(|it| it.cluster == *id && it.stage >= Stage::Resumed)
+                .any(|earlier| earlier.cluster == *id && earlier.stage >= Stage::Resumed)
         };
         former.find(has_signed).or(self.former_clusters().last())
     }
@@ -83,7 +85,7 @@ impl Job {
     pub(crate) fn attempts(&self) -> BTreeSet<ClusterId> {
         let earlier = self
             .former_clusters()
-            .take_while(|it| Some(*it) != self.lost());
+            .take_while(|cluster| Some(*cluster) != self.lost());
         earlier.chain([self.cluster]).collect()
     }
 
@@ -95,7 +97,7 @@ impl Job {
     }
 
     fn former_clusters(&self) -> impl Iterator<Item = ClusterId> {
-        self.goal.former_clusters.iter().flat_map(|it| it.parse())
+        self.goal.former_clusters.iter().flat_map(|id| id.parse())
     }
 
     pub(crate) fn reads_disk_of(&self, host: &str) -> bool {
@@ -105,7 +107,7 @@ impl Job {
     /// The ignored disks of which a restored first node has nothing.
     pub(crate) fn unused_ignored_disks(&self) -> BTreeSet<String> {
         let mut added = &self.record.flags.ignored_disks - &self.record.used_disks;
-        added.retain(|it| self.node_on(it).is_none());
+        added.retain(|name| self.node_on(name).is_none());
         &added | &self.flags_before.ignored_disks
     }
 }

@@ -144,18 +144,19 @@ impl<'a> Machines<'a> {
         let installed = folder(service.text(NODE_SETTINGS), &job.goal.data_dir);
         let is_old = installed
             .node
-            .is_some_and(|it| job.replaced().contains(&it.cluster));
+            .is_some_and(|node| job.replaced().contains(&node.cluster));
         Ok(Some(Host {
             has_program: service.program.is_some(),
-            other_version: Some(service.version.clone())
-                .filter(|it| !it.is_empty() && !it.starts_with(env!("CARGO_PKG_VERSION"))),
+            other_version: Some(service.version.clone()).filter(|version| {
+                !version.is_empty() && !version.starts_with(env!("CARGO_PKG_VERSION"))
+            }),
             cannot_hold_keys: service.cannot_hold_keys,
             is_running: service.state == State::Running,
             newer_file: newer_file(&job.goal.targets[&node], &service).filter(|_| is_old),
             installed,
             // The others have nodes that were replaced long ago, perhaps because they were damaged.
             set_aside: set_aside
-                .filter(|it| it.successor.is_some() || it.path.ends_with("/latest"))
+                .filter(|folder| folder.successor.is_some() || folder.path.ends_with("/latest"))
                 .collect(),
         }))
     }
@@ -164,7 +165,9 @@ impl<'a> Machines<'a> {
 impl Site for Machines<'_> {
     fn host_of(&self, member: &OldMember) -> String {
         let name = host::of(&member.peer_addr);
-        let is_local = name.parse().is_ok_and(|it: IpAddr| it.is_loopback());
+        let is_local = name
+            .parse()
+            .is_ok_and(|address: IpAddr| address.is_loopback());
         if is_local { LOCALHOST } else { name }.to_owned()
     }
 
@@ -205,7 +208,7 @@ impl Site for Machines<'_> {
         for (service, target) in &goal.targets {
             if matches!(service, Service::Sidecar(_))
                 && let Ok(found) = look_at(&self.tools.login, goal, &target.host, service).await
-                && let Some(Ok(cluster)) = found.cluster_of_client(service).map(|it| it.parse())
+                && let Some(Ok(cluster)) = found.cluster_of_client(service).map(|id| id.parse())
             {
                 sidecars.insert(
                     target.host.clone(),
@@ -236,7 +239,9 @@ impl Site for Machines<'_> {
     }
 
     async fn set_aside(&self, host: &str, successor: Option<ClusterId>) -> Result<()> {
-        let mark = successor.map(|it| it.to_string()).unwrap_or_default();
+        let mark = successor
+            .map(|cluster| cluster.to_string())
+            .unwrap_or_default();
         self.login(host)
             .set_aside(&self.job.goal, host, &mark)
             .await?;
@@ -283,10 +288,13 @@ impl Site for Machines<'_> {
             format!("node/{PREDECESSORS_FILE}"),
             Vec::from(predecessors).into(),
         );
-        let named = remembered.interchanges.iter().map(|it| ("interchange", it));
-        let named = named.chain(remembered.policy.iter().map(|it| ("policy", it)));
+        let named = remembered
+            .interchanges
+            .iter()
+            .map(|path| ("interchange", path));
+        let named = named.chain(remembered.policy.iter().map(|path| ("policy", path)));
         for (number, (flag, path)) in named
-            .chain(plan.backup.map(|it| ("backup", &it.file)))
+            .chain(plan.backup.map(|backup| ("backup", &backup.file)))
             .enumerate()
         {
             let name = format!(
@@ -369,7 +377,7 @@ fn newer_file(target: &Target, found: &Found) -> Option<String> {
             && !target
                 .files
                 .values()
-                .any(|it| found.has_content(name, &it.content))
+                .any(|file| found.has_content(name, &file.content))
     };
     found.checksums.keys().find(is_newer).cloned()
 }
@@ -404,16 +412,19 @@ fn pack(files: &Files) -> Zeroizing<Vec<u8>> {
 /// The inverse of [`pack`], after whatever the login's shell has printed.
 fn unpack(output: &[u8]) -> Option<Files> {
     const START: &[u8] = b"\nfiles follow\n";
-    let mut rest = &output[output.windows(START.len()).position(|it| it == START)? + START.len()..];
+    let mut rest = &output[output
+        .windows(START.len())
+        .position(|window| window == START)?
+        + START.len()..];
 
     let mut files = Files::new();
     while !rest.starts_with(b"end\n") {
-        let head = str::from_utf8(rest.split(|it| *it == b'\n').next()?).ok()?;
+        let head = str::from_utf8(rest.split(|byte| *byte == b'\n').next()?).ok()?;
         let (size, name) = head.split_once(' ')?;
         // The host may have been broken into.
         if !Path::new(name)
             .components()
-            .all(|it| matches!(it, Component::Normal(_)))
+            .all(|component| matches!(component, Component::Normal(_)))
         {
             return None;
         }

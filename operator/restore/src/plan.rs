@@ -112,7 +112,7 @@ impl<'a> Planner<'a> {
 
     fn has_new_node(&self, id: u64) -> bool {
         self.host_of(id)
-            .is_some_and(|it| self.clearance(it) == Clearance::Restored)
+            .is_some_and(|host| self.clearance(host) == Clearance::Restored)
     }
 
     /// No word about a host outweighs the traces of another restore.
@@ -166,11 +166,11 @@ impl<'a> Planner<'a> {
         // A package that fails must find the old nodes untouched.
         self.plan
             .steps
-            .sort_by_key(|it| it.action == Action::SetAside);
+            .sort_by_key(|step| step.action == Action::SetAside);
 
         let mut trusted = facts.reached().filter(|(name, _)| job.reads_disk_of(name));
         if let Some((name, file)) =
-            trusted.find_map(|(name, it)| Some((name, it.newer_file.as_ref()?)))
+            trusted.find_map(|(name, host)| Some((name, host.newer_file.as_ref()?)))
             && !job.options.overwrite
         {
             problems.push(Problem::OutdatedDirectory {
@@ -199,7 +199,7 @@ impl<'a> Planner<'a> {
         };
 
         if self.clearance(host) == Clearance::Restored {
-            if host.installed.node.is_some_and(|it| it.id != id) {
+            if host.installed.node.is_some_and(|node| node.id != id) {
                 return Err(Problem::HostHasAnotherNewNode(name.to_owned()));
             }
             return Ok(());
@@ -221,15 +221,15 @@ impl<'a> Planner<'a> {
     }
 
     fn clear_former_host(&mut self, name: &str, host: &Result<Host, Error>) -> Result<()> {
-        let clearance = host.as_ref().map(|it| self.clearance(it));
+        let clearance = host.as_ref().map(|host| self.clearance(host));
         if self.job.switched_off.contains(name) {
             let answers = self
                 .facts
                 .answering
                 .get(name)
-                .is_some_and(|it| *it != self.job.cluster);
-            let runs =
-                clearance == Ok(Clearance::SetAside) && host.as_ref().is_ok_and(|it| it.is_running);
+                .is_some_and(|cluster| *cluster != self.job.cluster);
+            let runs = clearance == Ok(Clearance::SetAside)
+                && host.as_ref().is_ok_and(|host| host.is_running);
             if answers || runs {
                 return Err(Problem::SwitchedOffHostRuns(name.to_owned()));
             }
@@ -279,8 +279,8 @@ impl<'a> Planner<'a> {
         let nodes = self
             .facts
             .reached()
-            .filter_map(|(_, it)| Some(it.installed.node?.cluster));
-        let in_use = nodes.chain(self.facts.sidecars.values().map(|it| it.cluster));
+            .filter_map(|(_, host)| Some(host.installed.node?.cluster));
+        let in_use = nodes.chain(self.facts.sidecars.values().map(|sidecar| sidecar.cluster));
         if job.first().joins
             || !may_restore(job.cluster, job.record.stage >= Stage::Resumed, in_use)
         {
@@ -315,7 +315,10 @@ impl<'a> Planner<'a> {
         let Self { job, facts, .. } = *self;
         let mut disks = Vec::new();
         for (name, host) in facts.reached() {
-            for disk in host.disks().filter(|it| it.owner.cluster != job.cluster) {
+            for disk in host
+                .disks()
+                .filter(|disk| disk.owner.cluster != job.cluster)
+            {
                 match &disk.content {
                     // The copy of a disk in use may be torn. It is read again once its node has stopped.
                     Some(Err(error)) if !host.is_running => {
@@ -340,11 +343,11 @@ impl<'a> Planner<'a> {
             return Err(Problem::NoSource);
         };
         let cluster = newest.identity.cluster_id;
-        disks.retain(|it| it.owner.cluster == cluster);
+        disks.retain(|disk| disk.owner.cluster == cluster);
         self.plan.backup = job
             .backup
             .as_ref()
-            .filter(|it| it.source.identity.cluster_id == cluster);
+            .filter(|backup| backup.source.identity.cluster_id == cluster);
         let was_restored_from = |backup: &Backup| {
             job.record
                 .earlier
@@ -360,8 +363,8 @@ impl<'a> Planner<'a> {
             });
         }
 
-        let sources = disks.iter().filter_map(|it| it.source());
-        let sources = sources.chain(self.plan.backup.map(|it| &it.source));
+        let sources = disks.iter().filter_map(|disk| disk.source());
+        let sources = sources.chain(self.plan.backup.map(|backup| &backup.source));
         let mut content = combine(sources.map(Source::clone).collect(), Vec::new())?;
         if let Some(by) = job.lost().filter(|_| !is_current(newest)) {
             // These sources lack the deletions of that successor, even if no node has met it.
@@ -374,13 +377,13 @@ impl<'a> Planner<'a> {
         // Another of the clusters may have run beside that one.
         for source in facts
             .sources(job)
-            .filter(|it| it.identity.cluster_id != cluster)
+            .filter(|source| source.identity.cluster_id != cluster)
         {
             self.plan.warnings.push(Warning::OnlyDeletionsTaken {
                 source: source.name.clone(),
                 cluster,
             });
-            let keys = source.state.keys().map(|it| it.public_key);
+            let keys = source.state.keys().map(|key| key.public_key);
             let has_left =
                 |key: &PublicKey| content.state.deletions(key) > source.state.deletions(key);
             absent.extend(keys.filter(|key| !content.state.holds(key) && !has_left(key)));
@@ -474,13 +477,18 @@ impl<'a> Planner<'a> {
         }
         if self
             .host_of(job.first().id)
-            .is_some_and(|it| it.installed.disk.is_none())
+            .is_some_and(|host| host.installed.disk.is_none())
         {
             return Err(Problem::FirstNodeLostData);
         }
 
-        let sources =
-            |it: &RememberedFlags| (it.policy.clone(), it.interchanges.clone(), it.archive);
+        let sources = |flags: &RememberedFlags| {
+            (
+                flags.policy.clone(),
+                flags.interchanges.clone(),
+                flags.archive,
+            )
+        };
         if sources(&job.record.flags) != sources(&job.flags_before)
             || job.record.flags.ignored_disks != job.unused_ignored_disks()
             || job.unused_backup().is_some()
@@ -497,7 +505,11 @@ impl<'a> Planner<'a> {
     /// A source that has turned up since the first node was restored may know of further deletions.
     fn learn_deletions(&mut self) {
         let job = self.job;
-        let is_resumed = self.facts.progress.as_ref().is_some_and(|it| it.is_resumed);
+        let is_resumed = self
+            .facts
+            .progress
+            .as_ref()
+            .is_some_and(|progress| progress.is_resumed);
         let heeded = HeededDeletions::at(is_resumed, job.is_yet_to_repair());
         if heeded.of_chosen_sources
             && let Ok((cluster, content)) = self.choose_sources()
@@ -509,7 +521,7 @@ impl<'a> Planner<'a> {
         }
         if heeded.of_late_sources {
             let sources = late_sources(job, self.facts);
-            let deleted = sources.flat_map(|it| deleted_since(it.state, &State::default()));
+            let deleted = sources.flat_map(|source| deleted_since(source.state, &State::default()));
             self.plan.deleted.extend(deleted);
         }
     }
@@ -530,7 +542,7 @@ impl<'a> Planner<'a> {
                 });
             }
 
-            let held: BTreeSet<_> = state.keys().map(|it| it.public_key).collect();
+            let held: BTreeSet<_> = state.keys().map(|key| key.public_key).collect();
             for key in &(&held - keys) - &self.plan.deleted {
                 self.plan.warnings.push(Warning::NewClusterLacks {
                     key,
@@ -545,12 +557,15 @@ impl<'a> Planner<'a> {
         let Self { job, facts, .. } = *self;
         let running = facts.reached().filter(|(_, host)| host.is_running);
         let running = running.filter_map(|(name, host)| Some((name, host.installed.node?.cluster)));
-        let answering = facts.answering.iter().map(|(name, it)| (name, *it));
+        let answering = facts
+            .answering
+            .iter()
+            .map(|(name, cluster)| (name, *cluster));
 
         let replaced = job.replaced();
         let old = running
             .chain(answering)
-            .filter(|(_, it)| replaced.contains(it));
+            .filter(|(_, cluster)| replaced.contains(cluster));
         for name in old.map(|(name, _)| name).collect::<BTreeSet<_>>() {
             self.plan.left.push(Problem::OldNodeRuns(name.clone()));
         }
@@ -577,15 +592,17 @@ impl<'a> Planner<'a> {
         self.name_unreadable_disks();
 
         let skipped = former_disks(job, facts).map(|(name, ..)| name);
-        let skipped = skipped.filter(|it| {
-            job.switched_off.contains(*it) && !job.record.flags.ignored_disks.contains(*it)
+        let skipped = skipped.filter(|host| {
+            job.switched_off.contains(*host) && !job.record.flags.ignored_disks.contains(*host)
         });
         for name in skipped.into_iter().collect::<BTreeSet<_>>() {
             self.plan
                 .left
                 .push(Problem::SwitchedOffHostAnswers(name.clone()));
         }
-        if facts.keys.is_none() && former_disks(job, facts).any(|(.., it)| it.source().is_some()) {
+        if facts.keys.is_none()
+            && former_disks(job, facts).any(|(.., disk)| disk.source().is_some())
+        {
             self.plan.left.push(Problem::KeysNotListed);
         }
     }
@@ -605,12 +622,13 @@ impl<'a> Planner<'a> {
     fn complete_cluster(&mut self) {
         let job = self.job;
         let progress = self.facts.progress.clone().unwrap_or_default();
-        let ids: Vec<_> = job.goal.nodes.iter().map(|it| it.id).collect();
+        let ids: Vec<_> = job.goal.nodes.iter().map(|node| node.id).collect();
 
         let mut actions = Vec::new();
         for id in ids {
             let is_first = id == job.first().id;
-            let runs = self.has_new_node(id) && self.host_of(id).is_some_and(|it| it.is_running);
+            let runs =
+                self.has_new_node(id) && self.host_of(id).is_some_and(|host| host.is_running);
             if !runs || !progress.has_member(id) {
                 self.plan
                     .steps
@@ -691,10 +709,10 @@ fn late_sources<'a>(job: &'a Job, facts: &'a Facts) -> impl Iterator<Item = Late
     // The run refuses such a backup, but it may be the newer one.
     let backup = job
         .unused_backup()
-        .filter(|it| job.replaced().contains(&it.source.identity.cluster_id));
-    disks.chain(backup.map(|it| LateSource {
+        .filter(|backup| job.replaced().contains(&backup.source.identity.cluster_id));
+    disks.chain(backup.map(|backup| LateSource {
         origin: Origin::Backup,
-        state: &it.source.state,
+        state: &backup.source.state,
     }))
 }
 
@@ -712,8 +730,8 @@ fn former_disks<'a>(
         let disks = [&host.installed]
             .into_iter()
             .chain(moved)
-            .flat_map(|it| &it.disk);
-        let old = disks.filter(|it| job.replaced().contains(&it.owner.cluster));
+            .flat_map(|folder| &folder.disk);
+        let old = disks.filter(|disk| job.replaced().contains(&disk.owner.cluster));
         old.map(move |disk| (name, host, disk))
     })
 }

@@ -127,7 +127,7 @@ impl<'a, S: Site> Run<'a, S> {
                 return Err(Stop::Refused([vec![problem], left].concat()));
             }
             if !self.restorer.is_dry {
-                Record::update(dir, |it| it.flags.clone_from(&job.record.flags))?;
+                Record::update(dir, |record| record.flags.clone_from(&job.record.flags))?;
             }
             if !left.is_empty() {
                 return Ok(End::Reopened(left, warnings));
@@ -151,7 +151,7 @@ impl<'a, S: Site> Run<'a, S> {
         }
 
         check_health(tools, job, tools.wait).await?;
-        Record::update(dir, |it| it.stage = Stage::Complete)?;
+        Record::update(dir, |record| record.stage = Stage::Complete)?;
         if !left.is_empty() {
             return Ok(End::InPart(left));
         }
@@ -188,7 +188,7 @@ impl<'a, S: Site> Run<'a, S> {
             }
 
             let is_approved =
-                approved.is_some_and(|it| plan.steps.iter().all(|step| it.contains(step)));
+                approved.is_some_and(|steps| plan.steps.iter().all(|step| steps.contains(step)));
             if !is_approved && !operator.approves(&plan).await {
                 return Err(Stop::NotApproved);
             }
@@ -199,7 +199,7 @@ impl<'a, S: Site> Run<'a, S> {
             let stops = plan
                 .steps
                 .iter()
-                .rposition(|it| matches!(it.action, Action::SetAside | Action::Withdraw));
+                .rposition(|step| matches!(step.action, Action::SetAside | Action::Withdraw));
             self.act(
                 &plan,
                 stops.map_or(plan.steps.len(), |last| last + 1),
@@ -221,7 +221,7 @@ impl<'a, S: Site> Run<'a, S> {
         plan.steps.iter().any(|step| {
             let has_node = facts
                 .host(&step.place)
-                .is_some_and(|it| it.installed.node.is_some());
+                .is_some_and(|host| host.installed.node.is_some());
             let stops_node = step.action == Action::SetAside && has_node && !is_dry;
             let is_joining = matches!(
                 step.action,
@@ -243,7 +243,10 @@ impl<'a, S: Site> Run<'a, S> {
         let first_start = Action::Start(self.restorer.job.first().id);
         for step in &plan.steps[..count] {
             let can_go_ahead = matches!(step.action, Action::Start(_) | Action::PutBack)
-                && self.done.last().is_none_or(|it| it.action != first_start);
+                && self
+                    .done
+                    .last()
+                    .is_none_or(|step| step.action != first_start);
             if !self.restorer.by_hand.is_empty() && !can_go_ahead {
                 break;
             }
@@ -251,10 +254,9 @@ impl<'a, S: Site> Run<'a, S> {
             self.restorer.site.check_locks()?;
             operator.begins(step, self.done.len() + 1, total);
             if let Err(problem) = self.restorer.take(step, plan, facts).await {
-                let may_go_back = plan
-                    .steps
-                    .iter()
-                    .any(|it| it.action == Action::Resume && it != step && !self.done.contains(it));
+                let may_go_back = plan.steps.iter().any(|other| {
+                    other.action == Action::Resume && other != step && !self.done.contains(other)
+                });
                 return Err(Stop::StepFailed {
                     step: step.clone(),
                     problem,
@@ -290,7 +292,11 @@ impl<'a, S: Site> Run<'a, S> {
         Record::update(&job.goal.dir, |record| {
             record.flags = remembered;
             record.members = facts.members(job);
-            if facts.progress.as_ref().is_some_and(|it| it.is_resumed) {
+            if facts
+                .progress
+                .as_ref()
+                .is_some_and(|progress| progress.is_resumed)
+            {
                 record.stage = record.stage.max(Stage::Resumed);
             }
         })
@@ -332,7 +338,7 @@ fn check_named_hosts(job: &Job, facts: &Facts) -> Result<(), Stop> {
         .flags
         .ignored_disks
         .difference(&job.flags_before.ignored_disks);
-    if ignored.any(|it| !hosts.contains(&it.as_str())) {
+    if ignored.any(|name| !hosts.contains(&name.as_str())) {
         return Err(Stop::Usage(Problem::UnknownIgnoredHost {
             hosts: facts.hosts.keys().cloned().collect(),
         }));
@@ -342,14 +348,14 @@ fn check_named_hosts(job: &Job, facts: &Facts) -> Result<(), Stop> {
     let is_known = |name: &String| {
         hosts.contains(&name.as_str())
             || job.former_hosts.contains(name)
-            || members
-                .iter()
-                .any(|it| it.peer_addr == *name || consigner_base::host::of(&it.peer_addr) == name)
+            || members.iter().any(|member| {
+                member.peer_addr == *name || consigner_base::host::of(&member.peer_addr) == name
+            })
     };
     match job
         .switched_off
         .iter()
-        .find(|it| !is_known(it) || (job.node_on(it).is_some() && !job.goes_back))
+        .find(|name| !is_known(name) || (job.node_on(name).is_some() && !job.goes_back))
     {
         Some(name) => Err(Stop::Usage(Problem::UnknownSwitchedOffHost(name.clone()))),
         None => Ok(()),

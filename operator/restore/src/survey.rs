@@ -24,7 +24,7 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
         .goal
         .nodes
         .iter()
-        .map(|it| job.goal.host_of(it.id).to_owned());
+        .map(|node| job.goal.host_of(node.id).to_owned());
     let mut due: Vec<_> = new_hosts.chain(job.former_hosts.clone()).collect();
     let mut asked = BTreeSet::new();
     while !due.is_empty() {
@@ -43,9 +43,9 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
         due = facts
             .missing_members(job)
             .iter()
-            .map(|it| site.host_of(it))
+            .map(|member| site.host_of(member))
             .collect();
-        due.retain(|it| !asked.contains(it));
+        due.retain(|name| !asked.contains(name));
     }
 
     for member in facts.missing_members(job) {
@@ -60,13 +60,15 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
                 port.saturating_sub(1)
             );
             let cluster = cluster_at(&tools.client.only(&url)).await;
-            facts.answering.extend(cluster.map(|it| (name, it)));
+            facts
+                .answering
+                .extend(cluster.map(|cluster| (name, cluster)));
         }
     }
     facts.progress = progress(tools, job).await.ok();
     if facts.progress.is_some() {
         let view = View::take(&tools.client.only(&job.first().url), &[]).await;
-        facts.keys = view.ok().map(|it| it.select(KeyView::may_sign_here));
+        facts.keys = view.ok().map(|view| view.select(KeyView::may_sign_here));
     }
     Ok(facts)
 }
@@ -77,25 +79,25 @@ pub(crate) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
     let status = admin::status(&client).await?;
     let cluster = cluster_at(&client).await;
     cluster
-        .filter(|it| *it == job.cluster)
+        .filter(|cluster| *cluster == job.cluster)
         .context("another cluster answers")?;
 
     let mut reports = status.reports();
-    let leader =
-        reports.find(|it| it.leader == Some(it.id) && it.description.is_in_contact != Some(false));
+    let leader = reports
+        .find(|node| node.leader == Some(node.id) && node.description.is_in_contact != Some(false));
     let leader = leader.context("it has no leader")?;
     let mut met = status
         .reports()
-        .flat_map(|it| &it.description.other_signers);
+        .flat_map(|node| &node.description.other_signers);
     Ok(Progress {
-        meets_others: met.any(|it| it.is_running),
+        meets_others: met.any(|signer| signer.is_running),
         voters: leader.voters.clone(),
         learners: leader.learners.clone(),
         is_resumed: leader
             .description
             .time
             .as_ref()
-            .is_some_and(|it| !it.awaits_resume),
+            .is_some_and(|time| !time.awaits_resume),
     })
 }
 
@@ -114,20 +116,21 @@ async fn examine(site: &mut impl Site, job: &Job, name: &str) -> Result<Option<H
     } else if job.reads_disk_of(name) {
         // A host that was off during an earlier restore still has that cluster's node.
         let attempts = job.attempts();
-        let moved = host
-            .set_aside
-            .iter()
-            .filter(|it| it.successor.is_some_and(|it| attempts.contains(&it)));
+        let moved = host.set_aside.iter().filter(|folder| {
+            folder
+                .successor
+                .is_some_and(|cluster| attempts.contains(&cluster))
+        });
         let returned = moved
             .chain([&host.installed])
-            .filter_map(|it| Some(it.disk.as_ref()?.owner.cluster));
-        let returned = returned.filter(|it| job.replaced().contains(it));
+            .filter_map(|folder| Some(folder.disk.as_ref()?.owner.cluster));
+        let returned = returned.filter(|cluster| job.replaced().contains(cluster));
         job.unstopped().into_iter().chain(returned).collect()
     } else {
         BTreeSet::new()
     };
     let folders = [&mut host.installed].into_iter().chain(&mut host.set_aside);
-    for disk in folders.flat_map(|it| &mut it.disk) {
+    for disk in folders.flat_map(|folder| &mut folder.disk) {
         if wanted.contains(&disk.owner.cluster) {
             let mut content = site.read(name, disk).await;
             if let Ok(source) = &mut content {

@@ -155,7 +155,7 @@ fn set_aside(mut host: Host, successor: ClusterId) -> Host {
 
 fn facts(a: Host, b: Option<Host>) -> Facts {
     Facts {
-        has_started: a.installed.node.is_some_and(|it| it.cluster == NEW),
+        has_started: a.installed.node.is_some_and(|node| node.cluster == NEW),
         hosts: [
             ("a".to_owned(), Ok(a)),
             ("b".to_owned(), b.ok_or(Error::new("no route"))),
@@ -188,7 +188,7 @@ fn the_members_come_from_the_disks_and_silence_stops_none() {
         silent
             .missing_members(&job)
             .iter()
-            .map(|it| it.node)
+            .map(|member| member.node)
             .collect::<Vec<_>>(),
         [2, 3]
     );
@@ -199,7 +199,7 @@ fn the_members_come_from_the_disks_and_silence_stops_none() {
     job.switched_off.insert("b".to_owned());
     let steps = plan::plan(&job, &silent).unwrap().steps.into_iter();
     assert_eq!(
-        steps.map(|it| it.action).collect::<Vec<_>>(),
+        steps.map(|step| step.action).collect::<Vec<_>>(),
         [
             Action::SetAside,
             Action::Restore(1),
@@ -214,8 +214,8 @@ fn the_members_come_from_the_disks_and_silence_stops_none() {
 
 #[test]
 fn every_trace_of_another_restore_refuses_even_on_a_host_that_is_said_to_be_off() {
-    let fenced = host_with(OLD, 2, |it| {
-        it.superseded = Some(Superseded {
+    let fenced = host_with(OLD, 2, |source| {
+        source.superseded = Some(Superseded {
             by: RIVAL,
             host: String::new(),
         })
@@ -316,7 +316,9 @@ fn a_host_that_returns_before_the_floor_adds_its_deletions() {
     let key = PublicKey([9; 48]);
     let facts = facts(
         unresumed(),
-        Some(host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]))),
+        Some(host_with(OLD, 2, |source| {
+            delete_keys(&mut source.state, &[key])
+        })),
     );
     assert_eq!(plan::plan(&job(), &facts).unwrap().deleted, [key].into());
 }
@@ -327,8 +329,10 @@ fn a_deletion_counts_although_another_cluster_has_run_later() {
     let mut job = job();
     job.record.flags.former_clusters.insert(RIVAL);
     let facts = facts(
-        host_with(OLD, 1, |it| it.restored.newest_ms = 1),
-        Some(host_with(RIVAL, 2, |it| delete_keys(&mut it.state, &[key]))),
+        host_with(OLD, 1, |source| source.restored.newest_ms = 1),
+        Some(host_with(RIVAL, 2, |source| {
+            delete_keys(&mut source.state, &[key])
+        })),
     );
     assert_eq!(plan::plan(&job, &facts).unwrap().deleted, [key].into());
 }
@@ -348,7 +352,10 @@ fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
         let steps = go_back::plan(&job, &facts(unresumed(), Some(b)))
             .unwrap()
             .steps;
-        steps.into_iter().map(|it| it.action).collect::<Vec<_>>()
+        steps
+            .into_iter()
+            .map(|step| step.action)
+            .collect::<Vec<_>>()
     };
     assert_eq!(actions(host(OLD, 2)), [Action::Withdraw]);
     assert_eq!(
@@ -429,7 +436,7 @@ fn a_sidecar_names_the_members_that_no_source_knows() {
 
     let missing = facts.missing_members(&job()).into_iter();
     assert_eq!(
-        missing.map(|it| it.peer_addr).collect::<Vec<_>>(),
+        missing.map(|member| member.peer_addr).collect::<Vec<_>>(),
         ["[::2]:9001", "d:9001", "c:1"]
     );
 }
@@ -437,7 +444,7 @@ fn a_sidecar_names_the_members_that_no_source_knows() {
 #[test]
 fn a_host_that_returns_after_the_floor_keeps_the_restore_open_while_its_deleted_key_signs() {
     let key = PublicKey([9; 48]);
-    let returned = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let returned = host_with(OLD, 2, |source| delete_keys(&mut source.state, &[key]));
     let mut facts = facts(running(host(NEW, 1)), Some(returned));
     facts.progress = Some(Progress {
         is_resumed: true,
@@ -456,7 +463,7 @@ fn a_host_that_returns_after_the_floor_keeps_the_restore_open_while_its_deleted_
 #[test]
 fn a_refused_run_names_running_old_nodes_and_heeds_the_deletions_on_their_disks() {
     let key = PublicKey([9; 48]);
-    let returned = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let returned = host_with(OLD, 2, |source| delete_keys(&mut source.state, &[key]));
     let mut facts = facts(running(host(NEW, 1)), Some(running(returned)));
     facts
         .hosts
@@ -502,7 +509,7 @@ fn a_refused_run_names_running_old_nodes_and_heeds_the_deletions_on_their_disks(
 #[test]
 fn the_deletions_of_a_refused_backup_count_and_are_named() {
     let key = PublicKey([9; 48]);
-    let newer = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let newer = host_with(OLD, 2, |source| delete_keys(&mut source.state, &[key]));
     let mut job = job();
     job.backup = Some(Backup {
         file: "newer".into(),
@@ -540,7 +547,7 @@ fn the_deletions_of_a_refused_backup_count_and_are_named() {
 #[test]
 fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
     let key = PublicKey([9; 48]);
-    let returned = host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let returned = host_with(OLD, 2, |source| delete_keys(&mut source.state, &[key]));
     let mut facts = facts(running(host(NEW, 1)), Some(returned));
     facts.keys = Some([key].into());
     facts.progress = Some(Progress {
@@ -552,8 +559,10 @@ fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
     job.has_shares = true;
     let outcome = |job: &Job| {
         let plan = plan::plan(job, &facts).unwrap();
-        let actions = plan.steps.into_iter().map(|it| it.action);
-        let actions: Vec<_> = actions.filter(|it| *it != Action::SetAside).collect();
+        let actions = plan.steps.into_iter().map(|step| step.action);
+        let actions: Vec<_> = actions
+            .filter(|action| *action != Action::SetAside)
+            .collect();
         (actions, plan.deleted, plan.left.len())
     };
 
@@ -573,7 +582,7 @@ fn a_cluster_that_was_replaced_before_is_the_last_choice_and_knows_no_later_dele
     let dir = tempfile::tempdir().unwrap();
     let mut job = job();
     job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
-    let ancestor = |id| running(host_with(RIVAL, id, |it| it.restored.newest_ms = 1));
+    let ancestor = |id| running(host_with(RIVAL, id, |source| source.restored.newest_ms = 1));
 
     let mixed = facts(host(OLD, 1), Some(ancestor(2)));
     assert_eq!(
@@ -611,7 +620,7 @@ fn a_finished_restore_says_which_disks_it_has_not_compared() {
 #[test]
 fn a_finished_restore_compares_every_old_disk_wherever_it_lies() {
     let key = PublicKey([9; 48]);
-    let returned = || host_with(OLD, 2, |it| delete_keys(&mut it.state, &[key]));
+    let returned = || host_with(OLD, 2, |source| delete_keys(&mut source.state, &[key]));
     let mut job = job();
     job.goal.is_restore_unfinished = false;
 

@@ -338,7 +338,7 @@ mod tests {
             since: ASKED.after,
             applied: 90,
             upto,
-            rows: rows.iter().map(|&(index, it)| row(index, it)).collect(),
+            rows: rows.iter().map(|&(index, tag)| row(index, tag)).collect(),
         }
     }
 

@@ -142,8 +142,8 @@ impl Latencies {
     /// that has turned slow.
     fn next_write(&self, node: u64) -> Duration {
         let latency = self.0.lock().get(&(node, Work::Write)).copied();
-        latency.map_or(Duration::ZERO, |it| {
-            it.mean.max(it.last.min(WRITE_TIME_MAX))
+        latency.map_or(Duration::ZERO, |latency| {
+            latency.mean.max(latency.last.min(WRITE_TIME_MAX))
         })
     }
 

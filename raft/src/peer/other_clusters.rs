@@ -92,7 +92,7 @@ impl OtherClusters {
             .listeners
             .lock()
             .insert(address.to_owned(), (signer, Instant::now()));
-        if earlier.is_none_or(|(it, _)| !it.is_running) {
+        if earlier.is_none_or(|(signer, _)| !signer.is_running) {
             tracing::error!(%cluster, address, "an old member's address turns this node away, so it cannot be told to stop");
         }
     }
@@ -110,7 +110,9 @@ impl OtherClusters {
     pub fn other_signers(&self) -> Vec<OtherSigner> {
         let meetings = self.meetings.lock();
         let listeners = self.listeners.lock();
-        let all = meetings.values().map(|it| (&it.signer, it.at));
+        let all = meetings
+            .values()
+            .map(|meeting| (&meeting.signer, meeting.at));
         let all = all.chain(listeners.values().map(|(signer, at)| (signer, *at)));
         let recent = all.filter(|(_, at)| at.elapsed() < REPORTED_FOR);
         let signers = recent.map(|(signer, at)| OtherSigner {
@@ -124,11 +126,11 @@ impl OtherClusters {
     pub async fn next_notices(&self) -> Vec<Received> {
         self.has_notices.notified().await;
         let mut meetings = self.meetings.lock();
-        let received = meetings.values_mut().filter_map(|it| {
+        let received = meetings.values_mut().filter_map(|meeting| {
             Some(Received {
-                notice: it.notice.take()?,
-                from: it.signer.clone(),
-                called: it.called.clone(),
+                notice: meeting.notice.take()?,
+                from: meeting.signer.clone(),
+                called: meeting.called.clone(),
             })
         });
         received.collect()
@@ -137,7 +139,7 @@ impl OtherClusters {
     fn record(&self, cluster: ClusterId, host: &str, called: Option<&str>, headers: &HeaderMap) {
         let notice = read_notice(headers);
         let formed = Descent::of_formed(cluster);
-        let theirs = notice.as_ref().map_or(&formed, |it| &it.descent);
+        let theirs = notice.as_ref().map_or(&formed, |notice| &notice.descent);
         let Some(node) =
             sender_id(headers).filter(|_| self.descent.lock().shares_keys_with(theirs))
         else {
@@ -147,7 +149,7 @@ impl OtherClusters {
 
         let mut meetings = self.meetings.lock();
         let earlier = meetings.remove(&(cluster, node));
-        let earlier = earlier.filter(|it| it.at.elapsed() < GONE_AFTER);
+        let earlier = earlier.filter(|meeting| meeting.at.elapsed() < GONE_AFTER);
         if earlier.is_none() {
             tracing::error!(%cluster, node, host, "a node of another cluster has this cluster's keys");
         }
@@ -157,7 +159,7 @@ impl OtherClusters {
 
         let called = called
             .map(str::to_owned)
-            .or(earlier.and_then(|it| it.called));
+            .or(earlier.and_then(|meeting| meeting.called));
         let signer = OtherSigner {
             cluster,
             node,

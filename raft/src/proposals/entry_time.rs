@@ -57,7 +57,8 @@ impl EntryClock {
             && self.settings.pauses.is_none()
             && membership.nodes().count() == 1
         {
-            rules = rules.map(|it| stand_in::rules_for_entry(it, &timeline, own_report.clock_ms));
+            rules =
+                rules.map(|rules| stand_in::rules_for_entry(rules, &timeline, own_report.clock_ms));
         }
 
         let view = LeaderView {

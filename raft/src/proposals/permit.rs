@@ -97,7 +97,12 @@ mod tests {
             let permit = SignPermit::from_verdict(&Logged { index: 7, answer });
 
             assert_eq!(
-                permit.map(|it| (it.public_key, it.signing_root, it.duty(), it.log_index())),
+                permit.map(|permit| (
+                    permit.public_key,
+                    permit.signing_root,
+                    permit.duty(),
+                    permit.log_index()
+                )),
                 allows.then_some((key, root, Some(duty), Some(7))),
             );
         }

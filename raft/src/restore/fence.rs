@@ -35,8 +35,8 @@ impl Fence {
             let notices = self.peers.links.other_clusters.next_notices().await;
             let fence = self.clone();
             let stopped = tokio::task::spawn_blocking(move || {
-                let binding = notices.iter().find(|it| fence.must_yield(it));
-                binding.map(|it| fence.stop(&it.from))
+                let binding = notices.iter().find(|received| fence.must_yield(received));
+                binding.map(|received| fence.stop(&received.from))
             });
             match stopped.await {
                 Ok(None) => tokio::time::sleep(JUDGE_AT_MOST_EVERY).await,
@@ -57,14 +57,14 @@ impl Fence {
             paused_since_ms: timeline.paused_since_ms(),
             is_from_members_host: members
                 .iter()
-                .any(|(_, it)| Some(&it.peer_addr) == received.called.as_ref()),
+                .any(|(_, member)| Some(&member.peer_addr) == received.called.as_ref()),
         };
 
         recipient.must_yield(&received.notice, |time_ms| {
             let mut found = self.entries_around(time_ms);
             if found == Neighbours::default() {
                 // A snapshot has taken the place of all entries.
-                let newest_ms = timeline.newest_ms().filter(|it| *it <= time_ms);
+                let newest_ms = timeline.newest_ms().filter(|newest| *newest <= time_ms);
                 found.before = newest_ms.map(|time_ms| Entry { time_ms, term: 0 });
             }
             found

@@ -74,19 +74,24 @@ impl Combined {
 
     /// Every member of the old cluster that a source names, unless the base has seen it leave.
     pub fn members(&self) -> BTreeSet<u64> {
-        let cluster = self.identity.as_ref().map(|it| it.cluster_id);
+        let cluster = self.identity.as_ref().map(|identity| identity.cluster_id);
         let named = self.restored.old_members.iter();
         named
-            .filter(|it| Some(it.cluster) == cluster)
-            .map(|it| it.node)
-            .filter(|node| self.state.node_record(*node).is_none_or(|it| !it.retired))
+            .filter(|member| Some(member.cluster) == cluster)
+            .map(|member| member.node)
+            .filter(|node| {
+                self.state
+                    .node_record(*node)
+                    .is_none_or(|record| !record.retired)
+            })
             .collect()
     }
 
     /// Whether no key of the state can have been deleted, or have got another signer.
     pub fn knows_all_deletions(&self, now_ms: u64) -> bool {
         let mut reports = self.reports.iter();
-        let base = reports.find(|it| it.base && it.kind == "survivor" && self.superseded.is_none());
+        let base = reports
+            .find(|report| report.base && report.kind == "survivor" && self.superseded.is_none());
         base.is_some_and(|base| {
             knows_all_deletions(
                 &self.members(),
@@ -181,8 +186,8 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         .and_then(|base| base.position)
         .map(|position| position.index);
 
-    let disks = sources.iter().filter_map(|it| it.node).collect();
-    let superseded = sources.iter().find_map(|it| it.superseded.clone());
+    let disks = sources.iter().filter_map(|source| source.node).collect();
+    let superseded = sources.iter().find_map(|source| source.superseded.clone());
 
     let mut restored = Restored::default();
     let (mut state, identity, mut reports) = match sources.first() {
@@ -262,7 +267,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
     restored
         .further
         .clusters
-        .extend(identity.as_ref().map(|it| it.cluster_id));
+        .extend(identity.as_ref().map(|identity| identity.cluster_id));
 
     let maxima = Maxima::of(&state);
     Ok(Combined {

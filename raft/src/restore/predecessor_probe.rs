@@ -78,8 +78,8 @@ impl PredecessorProbe {
 
         // Once a later floor has replaced that of the resumption, the restore's time must do.
         let floor = self.consensus.read(|state| state.timeline().floor());
-        let floor = floor.filter(|it| it.cause == FloorCause::Resume);
-        let time_ms = floor.map_or(record.newest_ms, |it| it.set_at_ms);
+        let floor = floor.filter(|floor| floor.cause == FloorCause::Resume);
+        let time_ms = floor.map_or(record.newest_ms, |floor| floor.set_at_ms);
         let resumed_ms = *record.resumed_ms.get_or_insert(time_ms);
         self.resumed_ms.get_or_init(|| resumed_ms);
         self.keep(&record).await;
@@ -159,7 +159,9 @@ impl PredecessorProbe {
     /// Calls every old address that no member has taken over.
     pub async fn look(&self, record: &Restored) -> Answers {
         let members = record.all_members().into_iter();
-        let addresses: BTreeMap<_, _> = members.map(|it| (it.peer_addr, it.cluster)).collect();
+        let addresses: BTreeMap<_, _> = members
+            .map(|member| (member.peer_addr, member.cluster))
+            .collect();
         let calls = addresses.into_iter().map(|(address, cluster)| async move {
             if self.member_at(&address).await.is_some() {
                 return None;
@@ -182,7 +184,7 @@ impl PredecessorProbe {
                 || resolve(member.peer_addr.clone())
                     .await
                     .iter()
-                    .any(|it| old.contains(it))
+                    .any(|address| old.contains(address))
             {
                 return Some(member.peer_addr);
             }
@@ -243,7 +245,7 @@ impl PredecessorProbe {
             .local
             .peer_tls_settings
             .clone()
-            .filter(|it| !it.crls.is_empty())?;
+            .filter(|tls| !tls.crls.is_empty())?;
         settings.crls.clear();
         let loaded = tokio::task::spawn_blocking(|| ReloadableClientTls::load(settings, ALPN_PEER));
         Some(loaded.await.ok()?.ok()?.config())

@@ -156,7 +156,7 @@ impl Source {
         restored
             .further
             .clusters
-            .extend(superseded.as_ref().map(|it| it.by));
+            .extend(superseded.as_ref().map(|successor| successor.by));
 
         Ok(Self {
             name,

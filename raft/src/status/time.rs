@@ -14,8 +14,9 @@ pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatu
         let in_force = (local.time.clock.or(rules.map(|rules| rules.clock)))
             .filter(|_| !state.awaiting_floor())
             .and_then(|clock| state.floor_in_force(clock, now_ms));
-        let floor = in_force.map(|it| FloorStatus::of(it.floor, it.end, it.waiting_keys, now_ms));
-        let needs_operator = in_force.is_some_and(|it| it.end.needs_operator());
+        let floor = in_force
+            .map(|floor| FloorStatus::of(floor.floor, floor.end, floor.waiting_keys, now_ms));
+        let needs_operator = in_force.is_some_and(|floor| floor.end.needs_operator());
 
         TimeStatus {
             is_enabled: local.time.is_enabled,
@@ -28,7 +29,7 @@ pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatu
                 .map(ToString::to_string),
             floor,
             awaits_resume: state.awaiting_floor(),
-            last_floor: state.timeline().floor().map(|it| it.marks),
+            last_floor: state.timeline().floor().map(|floor| floor.marks),
             now_ms: Some(now_ms),
         }
     })

@@ -32,7 +32,9 @@ impl State {
     /// Whether the cluster holds this key as shares.
     #[must_use]
     pub fn holds_shared(&self, public_key: &PublicKey) -> bool {
-        let key = self.validator(public_key).and_then(|it| it.key.as_ref());
+        let key = self
+            .validator(public_key)
+            .and_then(|validator| validator.key.as_ref());
         key.is_some_and(|key| key.is_shared())
     }
 

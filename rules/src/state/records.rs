@@ -364,10 +364,16 @@ impl State {
             digest.add(&record);
         }
 
-        let key_floors = self.validators.values().filter_map(|it| it.floor);
+        let key_floors = self
+            .validators
+            .values()
+            .filter_map(|validator| validator.floor);
         Self {
             digest,
-            key_floor_target_max: key_floors.map(|it| it.marks.target).max().unwrap_or(0),
+            key_floor_target_max: key_floors
+                .map(|floor| floor.marks.target)
+                .max()
+                .unwrap_or(0),
             key_counts: self.count_keys(),
             held_keys: self.collect_held_keys(),
             ..self

@@ -83,7 +83,7 @@ pub fn may_restore(
     was_resumed: bool,
     mut ids_in_use: impl Iterator<Item = ClusterId>,
 ) -> bool {
-    !was_resumed && ids_in_use.all(|it| it != new)
+    !was_resumed && ids_in_use.all(|cluster| cluster != new)
 }
 
 /// Whether a restore may resume although it could not stop an old node.
@@ -185,7 +185,7 @@ mod tests {
             (NewHost::Unknown, [false, true]),
             (NewHost::Resumed, [false, false]),
         ] {
-            let verdicts = [false, true].map(|it| may_go_back(host, it));
+            let verdicts = [false, true].map(|is_off| may_go_back(host, is_off));
             assert_eq!(verdicts, expected, "{host:?}");
         }
     }

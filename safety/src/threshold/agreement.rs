@@ -9,7 +9,8 @@ pub const WITNESSES: usize = 2;
 
 /// The answer on which two hosts agree.
 pub fn confirmed<T: Clone + PartialEq>(answers: &[T]) -> Option<T> {
-    let is_shared = |answer: &&T| answers.iter().filter(|it| it == answer).count() >= WITNESSES;
+    let is_shared =
+        |answer: &&T| answers.iter().filter(|other| other == answer).count() >= WITNESSES;
     answers.iter().find(is_shared).cloned()
 }
 
@@ -47,7 +48,7 @@ impl<K: Ord + Clone, V: Clone + PartialEq> Agreement<K, V> {
             });
             agreement
                 .entries
-                .extend(entry.map(|it| (key.clone(), it.clone())));
+                .extend(entry.map(|entry| (key.clone(), entry.clone())));
         }
         agreement
     }

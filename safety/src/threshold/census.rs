@@ -124,12 +124,12 @@ pub fn missed_deletion(reports: &[Option<Report>], position: usize) -> Option<St
         reports
             .iter()
             .flatten()
-            .filter_map(|it| it.record.last_stop.as_ref())
+            .filter_map(|report| report.record.last_stop.as_ref())
     };
     let missed = stops().find(|stop| {
         stop.next.is_none()
             && stop.at_ms > last.at_ms
-            && stops().filter(|it| it == stop).count() >= WITNESSES
+            && stops().filter(|other| other == stop).count() >= WITNESSES
     });
     missed.filter(|_| last.next.is_some()).cloned()
 }
@@ -153,13 +153,15 @@ pub fn spare_holders(reports: &[Option<Report>], vouched_for: usize) -> Option<u
 pub fn best_dealing(reports: &[Option<Report>]) -> Option<(Vec<usize>, usize)> {
     let shares = || {
         reports.iter().enumerate().filter_map(|(position, report)| {
-            let report = report.as_ref().filter(|it| !is_floor_stuck(it, reports))?;
+            let report = report
+                .as_ref()
+                .filter(|report| !is_floor_stuck(report, reports))?;
             Some((position, report.record.share_of(report.holder.id)?))
         })
     };
     let dealings = shares().map(|(_, share)| {
-        let alike =
-            shares().filter(|(_, it)| (it.dealing, it.holders) == (share.dealing, share.holders));
+        let alike = shares()
+            .filter(|(_, other)| (other.dealing, other.holders) == (share.dealing, share.holders));
         let positions: Vec<_> = alike.map(|(position, _)| position).collect();
         (positions, threshold(share.holders.into()))
     });
@@ -173,8 +175,11 @@ pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {
     let (Some(floor), Some(clock)) = (report.record.floor, holder.clock) else {
         return false;
     };
-    let floors = reports.iter().flatten().filter_map(|it| it.record.floor);
-    let lower = floors.filter(|it| !it.marks.reaches(&floor.marks));
+    let floors = reports
+        .iter()
+        .flatten()
+        .filter_map(|report| report.record.floor);
+    let lower = floors.filter(|held| !held.marks.reaches(&floor.marks));
     // A floor from `cluster resume` may lie in the future because the operator chose that epoch.
     // But if two other holders have a lower floor, this one has missed a correction.
     let is_wanted = floor.cause == FloorCause::Resume && lower.count() < WITNESSES;
@@ -184,7 +189,7 @@ pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {
     let votes = reports
         .iter()
         .flatten()
-        .filter_map(|it| it.watermarks.attestation);
+        .filter_map(|report| report.watermarks.attestation);
     let refused = votes.filter(|vote| {
         vote.max_target > floor.target
             && vote.max_source < floor.source
@@ -205,7 +210,7 @@ fn claims(reports: &[Option<Report>]) -> impl Iterator<Item = &HolderSet> {
 fn dealt_claims(reports: &[Option<Report>]) -> usize {
     let records = reports.iter().flatten().map(|report| &report.record);
     records
-        .filter(|it| it.imported_among().is_some() && it.accepted_as.is_some())
+        .filter(|record| record.imported_among().is_some() && record.accepted_as.is_some())
         .count()
 }
 
@@ -223,5 +228,7 @@ fn is_confirmed(reports: &[Option<Report>]) -> bool {
 /// How many holders say that the key was deleted.
 fn deletions(reports: &[Option<Report>]) -> usize {
     let reports = reports.iter().flatten();
-    reports.filter_map(|it| it.record.deleted_at_ms()).count()
+    reports
+        .filter_map(|report| report.record.deleted_at_ms())
+        .count()
 }

@@ -51,7 +51,9 @@ pub fn is_dealt(reports: &[Option<Report>]) -> bool {
         record.last_stop.as_ref() == Some(order) && record.share_of(holder.id).is_some()
     };
     order.next == HolderSet::try_from(ids.into_iter().collect::<Vec<_>>()).ok()
-        && reports.iter().all(|it| it.as_ref().is_some_and(has_share))
+        && reports
+            .iter()
+            .all(|report| report.as_ref().is_some_and(has_share))
 }
 
 /// Whether a threshold of one dealing is among these holders, so that they can sign, or can finish
@@ -61,11 +63,11 @@ pub fn has_enough_holders(reports: &[Option<Report>]) -> bool {
         reports
             .iter()
             .flatten()
-            .filter_map(|it| it.record.last_stop.as_ref()?.share_of(it.holder.id))
+            .filter_map(|report| report.record.last_stop.as_ref()?.share_of(report.holder.id))
     };
     shares().any(|share| {
-        let alike =
-            shares().filter(|it| (it.dealing, it.holders) == (share.dealing, share.holders));
+        let alike = shares()
+            .filter(|other| (other.dealing, other.holders) == (share.dealing, share.holders));
         alike.count() >= threshold(share.holders.into())
     })
 }
@@ -167,13 +169,17 @@ pub fn check_deletion(
 /// Whether two holders have had a share, so that the log cannot hide what the key has signed.
 pub fn has_witnesses(reports: &[Option<Report>]) -> bool {
     let records = reports.iter().flatten().map(|report| &report.record);
-    records.filter(|it| it.accepted_as.is_some()).count() >= WITNESSES
+    records
+        .filter(|record| record.accepted_as.is_some())
+        .count()
+        >= WITNESSES
 }
 
 /// Whether two holders have a floor or a watermark of the key. Two are needed because a single one
 /// could make up a history.
 pub fn has_confirmed_history(reports: &[Option<Report>]) -> bool {
-    let has_some = |it: &&Report| it.record.floor.is_some() || it.watermarks != History::default();
+    let has_some =
+        |report: &&Report| report.record.floor.is_some() || report.watermarks != History::default();
     reports.iter().flatten().filter(has_some).count() >= WITNESSES
 }
 
@@ -262,7 +268,11 @@ impl<'a> Credible<'a> {
     /// rest of the set cannot sign, and for each of its signatures, an honest holder that knows of
     /// it has reported.
     fn check_sets(&self, are_others_stopped: bool) -> Result<(), Obstacle> {
-        let stopped: BTreeSet<HolderId> = self.reports.iter().map(|(_, it)| it.holder.id).collect();
+        let stopped: BTreeSet<HolderId> = self
+            .reports
+            .iter()
+            .map(|(_, report)| report.holder.id)
+            .collect();
         let may_sign =
             |set: &HolderSet| set.ids().intersection(&stopped).count() < threshold(set.ids().len());
 

@@ -40,17 +40,17 @@ fn is_enforced(reports: &[Option<Report>], refuses: impl Fn(&Report) -> bool) ->
     let answered = reports.iter().flatten();
     let refusing: Vec<_> = answered
         .clone()
-        .filter(|it| !is_holding(it) || refuses(it))
+        .filter(|report| !is_holding(report) || refuses(report))
         .collect();
 
     let mut sets = answered
-        .filter(|it| is_holding(it))
-        .flat_map(|it| &it.record.sets);
+        .filter(|report| is_holding(report))
+        .flat_map(|report| &report.record.sets);
     refusing.len() >= threshold(reports.len())
         && sets.all(|set| {
             let members = refusing
                 .iter()
-                .filter(|it| set.ids().contains(&it.holder.id));
+                .filter(|report| set.ids().contains(&report.holder.id));
             members.count() >= threshold(set.ids().len())
         })
 }
@@ -61,7 +61,7 @@ pub fn is_plausible(reports: &[Option<Report>], history: &HistoryImport) -> bool
     let covering = reports
         .iter()
         .flatten()
-        .filter(|it| covers(&it.watermarks, history));
+        .filter(|report| covers(&report.watermarks, history));
     is_timely(reports, history) || covering.count() >= WITNESSES
 }
 
@@ -75,7 +75,7 @@ pub fn may_raise(reports: &[Option<Report>], history: &HistoryImport) -> bool {
         let is_near = report.holder.clock.is_none_or(|clock| {
             let [slot, source, target] = marks(history);
             let last = slot
-                .map(|it| it / clock.slots_per_epoch())
+                .map(|slot| slot / clock.slots_per_epoch())
                 .max(source)
                 .max(target);
             last <= Some(
@@ -107,7 +107,7 @@ pub fn inclusion(reports: &[Option<Report>], is_shared: Option<bool>) -> Inclusi
     let knows = |position: &usize| {
         reports[*position]
             .as_ref()
-            .is_some_and(|it| had_share(it) || it.watermarks != History::default())
+            .is_some_and(|report| had_share(report) || report.watermarks != History::default())
     };
     let knowing: Vec<_> = (0..reports.len()).filter(knows).collect();
     if knowing.len() >= WITNESSES {
@@ -127,7 +127,7 @@ pub fn inclusion(reports: &[Option<Report>], is_shared: Option<bool>) -> Inclusi
 fn may_have_been_dealt(reports: &[Option<Report>]) -> bool {
     reports
         .iter()
-        .filter(|it| it.as_ref().is_none_or(had_share))
+        .filter(|report| report.as_ref().is_none_or(had_share))
         .count()
         >= WITNESSES
 }
@@ -161,18 +161,24 @@ pub fn export(
     let own: Vec<_> = reports
         .iter()
         .flatten()
-        .map(|it| it.watermarks.as_import(key))
+        .map(|report| report.watermarks.as_import(key))
         .collect();
     let needed = threshold(reports.len());
     let [slot, epochs @ ..] = marks(&merged);
     let [logged_slot, logged_epochs @ ..] = marks(logged);
-    if slot == logged_slot && own.iter().filter(|it| it.block == logged.block).count() >= needed {
+    if slot == logged_slot
+        && own
+            .iter()
+            .filter(|history| history.block == logged.block)
+            .count()
+            >= needed
+    {
         merged.block = logged.block;
     }
     if epochs == logged_epochs
         && own
             .iter()
-            .filter(|it| it.attestation == logged.attestation)
+            .filter(|history| history.attestation == logged.attestation)
             .count()
             >= needed
     {
@@ -183,8 +189,8 @@ pub fn export(
 
 fn marks(history: &HistoryImport) -> [Option<u64>; 3] {
     [
-        history.block.map(|it| it.slot),
-        history.attestation.map(|it| it.max_source_epoch),
-        history.attestation.map(|it| it.max_target_epoch),
+        history.block.map(|block| block.slot),
+        history.attestation.map(|vote| vote.max_source_epoch),
+        history.attestation.map(|vote| vote.max_target_epoch),
     ]
 }

@@ -45,14 +45,17 @@ impl Bounds {
         let limit = at_most.or_else(|| floor_before(reports, 0));
         let logged = if is_paused { limit } else { logged };
         let logged = logged.zip(limit).map(|(floor, limit)| cap(floor, limit));
-        let kept = confirmed_floor(reports).map(|it| shortened(it, at_most));
-        let last = logged.into_iter().chain(kept).max_by_key(|it| it.target);
+        let kept = confirmed_floor(reports).map(|floor| shortened(floor, at_most));
+        let last = logged
+            .into_iter()
+            .chain(kept)
+            .max_by_key(|floor| floor.target);
         Self {
             // A low source allows a surround vote. Any member can choose the log's, and can hide a pause
             // that has outdated the holders'. So only this resume's justified epoch lowers it again.
-            at_least: last.map(|it| Floor {
-                source: it.target.saturating_sub(1),
-                ..it
+            at_least: last.map(|floor| Floor {
+                source: floor.target.saturating_sub(1),
+                ..floor
             }),
             at_most,
         }
@@ -62,7 +65,7 @@ impl Bounds {
     #[must_use]
     pub fn without_raise(self, reports: &[Option<Report>]) -> Self {
         Self {
-            at_least: confirmed_floor(reports).map(|it| shortened(it, self.at_most)),
+            at_least: confirmed_floor(reports).map(|floor| shortened(floor, self.at_most)),
             ..self
         }
     }
@@ -81,9 +84,9 @@ impl Bounds {
             let votes = validator
                 .iter()
                 .flatten()
-                .filter_map(|it| it.watermarks.attestation);
-            let passed =
-                votes.filter(|it| it.max_target > floor.target && it.max_source >= floor.source);
+                .filter_map(|report| report.watermarks.attestation);
+            let passed = votes
+                .filter(|vote| vote.max_target > floor.target && vote.max_source >= floor.source);
             passed.count() >= WITNESSES
         };
         let is_refused = logged.source < floor.source.min(logged.target.saturating_sub(1));
@@ -95,7 +98,7 @@ impl Bounds {
         let floor = confirmed_floor(reports)?;
         let lacks_it = |report: &Report| {
             let import = report.holder.import_floor(0);
-            !has_floor(report, floor) && import.is_none_or(|it| !it.reaches(&floor))
+            !has_floor(report, floor) && import.is_none_or(|import| !import.reaches(&floor))
         };
         reports.iter().flatten().any(lacks_it).then_some(Self {
             at_least: Some(floor),
@@ -105,11 +108,11 @@ impl Bounds {
 
     /// A holder's floor after this order.
     pub fn apply(self, holder: &Holder, floor: Option<ActiveFloor>) -> Option<ActiveFloor> {
-        let floor = floor.map(|it| ActiveFloor {
-            marks: shortened(it.marks, self.at_most),
-            ..it
+        let floor = floor.map(|floor| ActiveFloor {
+            marks: shortened(floor.marks, self.at_most),
+            ..floor
         });
-        let is_stricter = |marks: &Floor| floor.is_none_or(|it| !covers(it, *marks));
+        let is_stricter = |marks: &Floor| floor.is_none_or(|floor| !covers(floor, *marks));
         let Some(marks) = self.at_least.filter(is_stricter) else {
             return floor;
         };
@@ -124,7 +127,10 @@ impl Bounds {
     /// (m) Whether the shares that the listed holders have or get sign nothing under the lower bound.
     pub fn are_reached(self, reports: &[Option<Report>]) -> bool {
         self.at_least.is_none_or(|floor| {
-            let keeping = reports.iter().flatten().filter(|it| has_floor(it, floor));
+            let keeping = reports
+                .iter()
+                .flatten()
+                .filter(|report| has_floor(report, floor));
             keeping.count() >= threshold(reports.len())
         })
     }
@@ -132,8 +138,10 @@ impl Bounds {
     /// The positions of the holders whose floor outlasts the upper bound.
     pub fn exceeded_by(self, reports: &[Option<Report>]) -> Vec<usize> {
         let exceeds = |position: &usize| {
-            let floor = reports[*position].as_ref().and_then(|it| it.record.floor);
-            floor.is_some_and(|it| shortened(it.marks, self.at_most) != it.marks)
+            let floor = reports[*position]
+                .as_ref()
+                .and_then(|report| report.record.floor);
+            floor.is_some_and(|floor| shortened(floor.marks, self.at_most) != floor.marks)
         };
         (0..reports.len()).filter(exceeds).collect()
     }
@@ -148,12 +156,13 @@ impl Bounds {
     pub fn latest_floor(self, reports: &[Option<Report>], logged: Option<Floor>) -> Option<Floor> {
         let limit = self.at_most.or_else(|| floor_before(reports, 0));
         let floors = [logged, limit, self.at_least].into_iter().flatten();
-        floors.max_by_key(|it| it.target)
+        floors.max_by_key(|floor| floor.target)
     }
 
     /// The first epoch that the lower bound lets the holders sign for.
     pub fn first_epoch(self) -> Epoch {
-        self.at_least.map_or(0, |it| it.target.saturating_add(1))
+        self.at_least
+            .map_or(0, |floor| floor.target.saturating_add(1))
     }
 }
 
@@ -163,18 +172,18 @@ pub fn awaited_epoch(reports: &[Option<Report>], logged: Option<Floor>) -> Optio
     let last = confirmed_floor(reports)?.target;
     let expected = floor_before(reports, 0)?
         .target
-        .max(logged.map_or(0, |it| it.target));
+        .max(logged.map_or(0, |floor| floor.target));
     (last > expected).then_some(last.saturating_add(1))
 }
 
 /// The floor for whose end the cluster waits, if the holders have one and the `logged` one ends no later.
 pub fn awaited_floor(reports: &[Option<Report>], logged: Option<Floor>) -> Option<Floor> {
-    lasting_floor(reports).filter(|floor| logged.is_none_or(|it| it.target <= floor.target))
+    lasting_floor(reports).filter(|floor| logged.is_none_or(|logged| logged.target <= floor.target))
 }
 
 /// A holder's floor after the order that corrects those of its keys.
 pub fn corrected(floor: Option<ActiveFloor>, justified: Option<Epoch>) -> Option<ActiveFloor> {
-    floor.map(|it| it.corrected(it.marks, justified))
+    floor.map(|floor| floor.corrected(floor.marks, justified))
 }
 
 impl Record {
@@ -223,36 +232,42 @@ fn floor_before(reports: &[Option<Report>], epoch: Epoch) -> Option<Floor> {
 
 /// The chain's clock and the time, by the word of two holders.
 pub fn confirmed_time(reports: &[Option<Report>]) -> Option<(SlotClock, u64)> {
-    let holders = reports.iter().flatten().map(|it| it.holder);
+    let holders = reports.iter().flatten().map(|report| report.holder);
     let clock = confirmed(
         &holders
             .clone()
-            .filter_map(|it| it.clock)
+            .filter_map(|holder| holder.clock)
             .collect::<Vec<_>>(),
     )?;
-    Some((clock, reached(WITNESSES, holders.map(|it| it.now_ms))?))
+    Some((
+        clock,
+        reached(WITNESSES, holders.map(|holder| holder.now_ms))?,
+    ))
 }
 
 /// The confirmed floor, unless it has passed.
 fn lasting_floor(reports: &[Option<Report>]) -> Option<Floor> {
     let (clock, now_ms) = confirmed_time(reports)?;
-    confirmed_floor(reports).filter(|it| it.target >= clock.epoch_at(now_ms))
+    confirmed_floor(reports).filter(|floor| floor.target >= clock.epoch_at(now_ms))
 }
 
 /// The highest floor that two holders reach.
 fn confirmed_floor(reports: &[Option<Report>]) -> Option<Floor> {
-    let floors = reports.iter().flatten().filter_map(|it| it.record.floor);
+    let floors = reports
+        .iter()
+        .flatten()
+        .filter_map(|report| report.record.floor);
     let reach =
-        |mark: fn(Floor) -> u64| reached(WITNESSES, floors.clone().map(|it| mark(it.marks)));
+        |mark: fn(Floor) -> u64| reached(WITNESSES, floors.clone().map(|floor| mark(floor.marks)));
     Some(Floor {
-        slot: reach(|it| it.slot)?,
-        source: reach(|it| it.source)?,
-        target: reach(|it| it.target)?,
+        slot: reach(|floor| floor.slot)?,
+        source: reach(|floor| floor.source)?,
+        target: reach(|floor| floor.target)?,
     })
 }
 
 pub(super) fn has_floor(report: &Report, floor: Floor) -> bool {
-    report.record.floor.is_some_and(|it| covers(it, floor))
+    report.record.floor.is_some_and(|held| covers(held, floor))
 }
 
 /// The source counts too: one that was right before another pause allows a surround vote after it.
@@ -262,7 +277,7 @@ fn covers(floor: ActiveFloor, other: Floor) -> bool {
 
 /// Keeps a source that the operator has corrected, unless that lies above the limit's too.
 fn shortened(floor: Floor, limit: Option<Floor>) -> Floor {
-    match limit.filter(|it| !it.reaches(&floor)) {
+    match limit.filter(|limit| !limit.reaches(&floor)) {
         Some(limit) => Floor {
             source: floor.source.min(limit.source),
             ..cap(floor, limit)

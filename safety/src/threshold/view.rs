@@ -117,7 +117,7 @@ impl KeyView {
     pub fn needs_others_than(&self, staying: &[usize]) -> bool {
         let remaining: Vec<_> = staying
             .iter()
-            .filter_map(|it| self.reports.get(*it).cloned())
+            .filter_map(|position| self.reports.get(*position).cloned())
             .collect();
         (self.custody().is_logged() || has_enough_holders(&self.reports))
             && !has_enough_holders(&remaining)
@@ -127,16 +127,20 @@ impl KeyView {
     /// one lying holder is enough to get conflicting messages signed.
     pub fn loses_fourth_holder(&self) -> bool {
         let fewest = *HOLDERS.start();
-        let mut sets = self.reports.iter().flatten().flat_map(|it| &it.record.sets);
+        let mut sets = self
+            .reports
+            .iter()
+            .flatten()
+            .flat_map(|report| &report.record.sets);
         self.custody().is_logged()
             && self.reports.len() == fewest
-            && sets.any(|it| it.ids().len() > fewest)
+            && sets.any(|holders| holders.ids().len() > fewest)
     }
 
     /// Whether the floor of a holder with a share waits for the operator.
     pub fn has_stuck_floor(&self) -> bool {
         let mut reports = self.reports.iter().flatten();
-        reports.any(|it| it.record.share.is_some() && is_floor_stuck(it, &self.reports))
+        reports.any(|report| report.record.share.is_some() && is_floor_stuck(report, &self.reports))
     }
 
     /// See [`is_history_enforced`].
@@ -153,16 +157,16 @@ impl KeyView {
     /// What the operator has to settle about the key, if anything, and the positions of the holders
     /// on whose word that rests.
     pub fn dispute(&self) -> Option<(Dispute, Vec<usize>)> {
-        let with_order = self.positions(|it| it.last_stop.is_some());
+        let with_order = self.positions(|record| record.last_stop.is_some());
         if self.is_whole() && !with_order.is_empty() {
             return Some((Dispute::NotWhole, with_order));
         }
 
-        let with_deletion = self.positions(|it| it.deleted_at_ms().is_some());
+        let with_deletion = self.positions(|record| record.deleted_at_ms().is_some());
         match self.custody() {
             Custody::Stray => Some((
                 Dispute::Stray,
-                self.positions(|it| it.imported_among().is_some()),
+                self.positions(|record| record.imported_among().is_some()),
             )),
             Custody::PartlyDeleted => Some((Dispute::PartlyDeleted, with_deletion)),
             Custody::Unconfirmed => Some((Dispute::Unconfirmed, Vec::new())),
@@ -177,7 +181,7 @@ impl KeyView {
         let is_match = |position: &usize| {
             self.reports[*position]
                 .as_ref()
-                .is_some_and(|it| matches(&it.record))
+                .is_some_and(|report| matches(&report.record))
         };
         (0..self.reports.len()).filter(is_match).collect()
     }
@@ -189,7 +193,7 @@ pub fn repairable(
     are_others_stopped: bool,
 ) -> BTreeSet<PublicKey> {
     let trusts_log = may_trust_log(
-        keys.values().map(|it| it.reports.as_slice()),
+        keys.values().map(|key| key.reports.as_slice()),
         are_others_stopped,
     );
     let may_repair = |view: &KeyView| {
@@ -205,7 +209,7 @@ pub fn repairable(
 /// Whether the holders contradict neither the log nor each other. After a restore they can sign with
 /// no key, and are not expected to confirm any.
 pub fn is_undisputed(keys: &BTreeMap<PublicKey, KeyView>) -> bool {
-    let await_repair = keys.values().all(|it| it.spare_holders(0).is_none());
+    let await_repair = keys.values().all(|key| key.spare_holders(0).is_none());
     let mut disputes = keys.values().filter_map(KeyView::dispute);
     disputes.all(|(dispute, _)| dispute == Dispute::Unconfirmed && await_repair)
 }

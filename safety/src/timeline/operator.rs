@@ -86,7 +86,9 @@ impl Justified {
     /// The source of every floor, if the operator or a stall asks for one. The highest counts, because
     /// a low source allows a surround vote.
     pub fn for_all_floors(self) -> Option<Epoch> {
-        let given = self.given.map(|it| it.max(self.in_pause.unwrap_or(0)));
+        let given = self
+            .given
+            .map(|given| given.max(self.in_pause.unwrap_or(0)));
         given.max(self.stalled_at)
     }
 

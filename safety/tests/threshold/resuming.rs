@@ -32,7 +32,7 @@ fn holder() -> Holder {
 
 /// The floors that the liar shows, or puts into the log.
 fn forged_floors() -> [Option<Floor>; 4] {
-    [0, NOW - 9, LATER, LATER + 99].map(|it| Floor::before(holder().clock.unwrap(), it))
+    [0, NOW - 9, LATER, LATER + 99].map(|epoch| Floor::before(holder().clock.unwrap(), epoch))
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -71,7 +71,7 @@ impl World {
 
     /// Returns whether the command finds its order followed. The liar says that it has.
     fn order(&mut self, bounds: Bounds, silent: Option<usize>) -> bool {
-        for position in (0..HONEST).filter(|it| silent != Some(*it)) {
+        for position in (0..HONEST).filter(|position| silent != Some(*position)) {
             self.floors[position] = bounds.apply(&holder(), self.floors[position]);
         }
         let reports = self.reports(bounds.at_least, silent);
@@ -89,7 +89,7 @@ impl World {
                 "{self:?}"
             );
         }
-        self.floors = self.floors.map(|it| corrected(it, Some(NOW - 1)));
+        self.floors = self.floors.map(|floor| corrected(floor, Some(NOW - 1)));
         if let Some(epoch) = epoch {
             self.latest_named = self.latest_named.max(epoch);
             self.promised = if is_followed && silent.is_none() && bounds.first_epoch() >= epoch {
@@ -103,7 +103,7 @@ impl World {
 
     fn repair(mut self, claim: Option<Floor>, passes_floor_on: bool) -> Self {
         let bounds = Bounds::before_dealing(&self.reports(claim, None));
-        if !passes_floor_on || bounds.is_none_or(|it| self.order(it, None)) {
+        if !passes_floor_on || bounds.is_none_or(|bounds| self.order(bounds, None)) {
             self.is_new = [false; HONEST];
         }
         self
@@ -118,16 +118,20 @@ impl World {
     }
 
     fn signs_early(&self) -> bool {
-        let is_early = |it: &usize| !self.is_new[*it] && self.first_epoch(*it) < self.promised;
+        let is_early = |position: &usize| {
+            !self.is_new[*position] && self.first_epoch(*position) < self.promised
+        };
         (0..HONEST).filter(is_early).count() + 1 >= threshold(HONEST + 1)
     }
 
     fn first_epoch(&self, position: usize) -> Epoch {
-        self.floors[position].map_or(0, |it| it.marks.target + 1)
+        self.floors[position].map_or(0, |floor| floor.marks.target + 1)
     }
 
     fn successors(self, passes_floor_on: bool) -> Vec<Self> {
-        let mut next: Vec<_> = (0..HONEST).filter_map(|it| self.replace(it)).collect();
+        let mut next: Vec<_> = (0..HONEST)
+            .filter_map(|position| self.replace(position))
+            .collect();
         for claim in forged_floors() {
             next.push(self.repair(claim, passes_floor_on));
             for silent in [None, Some(0)] {
@@ -152,7 +156,7 @@ fn explore(passes_floor_on: bool) -> HashSet<World> {
     let mut open = vec![World::default()];
     while let Some(world) = open.pop() {
         let next = world.successors(passes_floor_on).into_iter();
-        open.extend(next.filter(|it| seen.insert(*it)));
+        open.extend(next.filter(|world| seen.insert(*world)));
     }
     seen
 }
@@ -163,7 +167,7 @@ fn nothing_signs_before_the_operators_epoch_and_no_liar_puts_that_off() {
         assert!(!world.signs_early(), "{world:?}");
         let latest = world.latest_named.max(NOW + 2);
         assert!(
-            (0..HONEST).all(|it| world.first_epoch(it) <= latest),
+            (0..HONEST).all(|position| world.first_epoch(position) <= latest),
             "{world:?}"
         );
     }

@@ -134,7 +134,7 @@ async fn new_endpoints_take_over_only_within_the_cluster() {
     sidecar.change_endpoints(&outvoted).await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
     assert_eq!(
-        [old, new, stranger, other].map(|it| it.count()),
+        [old, new, stranger, other].map(|node| node.count()),
         [3, 1, 0, 0]
     );
 }

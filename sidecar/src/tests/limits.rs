@@ -256,7 +256,7 @@ fn metrics_on(listen: &str, caller: Option<&str>) -> crate::MetricsOptions {
     crate::MetricsOptions {
         listen: listen.parse().unwrap(),
         hosts: consigner_net::HostAllowlist::parse(&["127.0.0.1"]).unwrap(),
-        callers: caller.map(|it| consigner_net::IpAllowlist::parse(&[it]).unwrap()),
+        callers: caller.map(|caller| consigner_net::IpAllowlist::parse(&[caller]).unwrap()),
         log_lines_dropped: || 0,
     }
 }

@@ -191,7 +191,7 @@ async fn neither_a_burst_nor_its_failover_makes_a_handshake() {
 
     for (node, warm) in [first, spare].iter().zip(warm) {
         assert_eq!(node.count(), places);
-        assert!(node.seen().iter().all(|it| warm.contains(&it.from)));
+        assert!(node.seen().iter().all(|seen| warm.contains(&seen.from)));
     }
 }
 

@@ -63,7 +63,8 @@ impl Signer {
             return all_failed(objection.to_owned());
         }
 
-        let is_shared = |it: &ImportCandidate| matches!(it.secret, ImportSecret::Shared);
+        let is_shared =
+            |candidate: &ImportCandidate| matches!(candidate.secret, ImportSecret::Shared);
         let (mut existing, data_key) = match self.threshold {
             None => (
                 signing_keys(cluster, &keys),

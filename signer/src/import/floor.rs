@@ -70,7 +70,7 @@ impl KeyFloor {
     ) -> BTreeMap<PublicKey, KeyStart> {
         let whole = batch
             .iter()
-            .filter(|it| !matches!(it.secret, ImportSecret::Shared));
+            .filter(|candidate| !matches!(candidate.secret, ImportSecret::Shared));
         let keys: Vec<PublicKey> = whole.map(|candidate| candidate.public_key).collect();
         // Another node may have imported some of the keys since `existing` was read.
         let existing_now = signing_keys(cluster, &keys);

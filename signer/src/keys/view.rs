@@ -48,7 +48,7 @@ impl KeyView {
 
     #[must_use]
     pub fn open_count(&self) -> usize {
-        let shares = self.share_counts().map_or(0, |it| it.open);
+        let shares = self.share_counts().map_or(0, |counts| counts.open);
         self.loader.keyring().len() + shares as usize
     }
 

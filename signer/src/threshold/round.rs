@@ -191,7 +191,7 @@ impl Holders {
             let liars = combine_all(
                 &mut pending
                     .values_mut()
-                    .map(|it| &mut it.tally)
+                    .map(|pending| &mut pending.tally)
                     .collect::<Vec<_>>(),
             );
             (pending, liars)

@@ -82,7 +82,11 @@ impl Restored {
             clusters,
             mut addresses,
         } = self.predecessors();
-        addresses.retain(|address| self.old_members.iter().all(|it| it.peer_addr != *address));
+        addresses.retain(|address| {
+            self.old_members
+                .iter()
+                .all(|member| member.peer_addr != *address)
+        });
         let unknown = addresses.into_iter().filter_map(|peer_addr| {
             Some(OldMember {
                 cluster: *clusters.first()?,

@@ -80,7 +80,9 @@ pub(super) async fn run(
         .await
         .map_err(Error::Failed)?;
     let bytes = database.bytes().await.map_err(Error::Failed)?;
-    let refused_rivals = exchanges.iter().filter(|it| it.status() == Some(412));
+    let refused_rivals = exchanges
+        .iter()
+        .filter(|exchange| exchange.status() == Some(412));
 
     let mut violations = judge_behind_proxy(&exchanges, &signed, &refused);
     violations.extend(verify_archive(site, database).await);

@@ -24,7 +24,7 @@ pub(super) async fn main(args: &StatusArgs, client: &ClusterClient) -> CommandRe
     let obstacle = loop {
         let obstacle = Cluster::ask(client).await.may_stop(&nodes).err();
         if obstacle.is_none() || Instant::now() >= deadline {
-            break obstacle.map(|it| it.to_string());
+            break obstacle.map(|error| error.to_string());
         }
         // Nodes do not announce that they are ready.
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -15,7 +15,8 @@ pub(super) fn compact(health: &ClusterHealth<'_>, width: usize) -> String {
     let rows: Vec<_> = health.members.iter().map(compact_row).collect();
 
     let with_cells_up_to = |length| {
-        let shorten_row = |row: &Vec<String>| row.iter().map(|it| shorten(it, length)).collect();
+        let shorten_row =
+            |row: &Vec<String>| row.iter().map(|cell| shorten(cell, length)).collect();
         output::table(&head, &rows.iter().map(shorten_row).collect::<Vec<_>>())
     };
     (1..=width)

@@ -322,9 +322,12 @@ fn seven_troubled_nodes_with_long_names_fit_a_terminal() {
     let frame = render_frame(&Ok(all), Layout::Compact, false, true);
 
     for text in [once, frame.replace(CLEAR, "")] {
-        assert!(text.lines().all(|it| it.chars().count() <= 100), "{text}");
+        assert!(
+            text.lines().all(|line| line.chars().count() <= 100),
+            "{text}"
+        );
         assert!(text.contains(&key), "{text}");
-        let row = text.lines().find(|it| it.starts_with("7 ")).unwrap();
+        let row = text.lines().find(|line| line.starts_with("7 ")).unwrap();
         assert!(row.contains("signer-7  learner  no"), "{text}");
         assert!(row.ends_with("0.3.0+1a2b3c4d  2 of 3"), "{text}");
     }

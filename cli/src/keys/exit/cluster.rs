@@ -153,7 +153,7 @@ impl Cluster {
         headers.extend(
             self.token
                 .iter()
-                .map(|it| (AUTHORIZATION, it.header.clone())),
+                .map(|token| (AUTHORIZATION, token.header.clone())),
         );
         let path = format!("/api/v1/eth2/sign/{key}");
 

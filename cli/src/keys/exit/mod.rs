@@ -165,7 +165,7 @@ fn confirm(args: &ExitArgs, cluster: &Cluster, head: &Head, count: usize) -> Com
 
     let network = Network::by_root(&head.root).map_or_else(
         || format!("the chain {}", head.root),
-        |it| it.name().to_owned(),
+        |network| network.name().to_owned(),
     );
     let exits = format!("the exit of {count} validator(s) on {network}");
     let question = if args.out.is_some() {

@@ -38,7 +38,7 @@ pub(super) enum Outcome {
 
 impl Row {
     fn index(&self) -> Option<u64> {
-        self.validator.as_ref().map(|it| it.index)
+        self.validator.as_ref().map(|validator| validator.index)
     }
 
     pub(super) fn due_index(&self) -> Option<u64> {
@@ -84,9 +84,13 @@ pub(super) fn print_plan(rows: &[Row], is_json: bool) {
             let validator = row.validator.as_ref();
             vec![
                 cell(row.index()),
-                cell(validator.map(|it| &it.status)),
+                cell(validator.map(|validator| &validator.status)),
                 row.due_index().map_or("skip", |_| "sign").to_owned(),
-                cell(validator.and_then(|it| it.balance_gwei).map(in_eth)),
+                cell(
+                    validator
+                        .and_then(|validator| validator.balance_gwei)
+                        .map(in_eth),
+                ),
                 cell(validator.and_then(Validator::withdrawal_address)),
                 row.key.to_string(),
             ]
@@ -164,24 +168,24 @@ pub(super) fn print_end(rows: &[Row], access: &AccessArgs) {
     let data: Vec<_> = rows.iter().map(|row| {
         let (status, message) = row.outcome.status_and_message();
         let validator = row.validator.as_ref();
-        let sources = validator.and_then(|it| it.consolidation_sources.as_ref());
+        let sources = validator.and_then(|validator| validator.consolidation_sources.as_ref());
         json!({
             "pubkey": row.key, "index": row.index().map(|index| index.to_string()),
-            "validator_status": validator.map(|it| &it.status), "status": status, "message": message,
-            "balance": validator.and_then(|it| it.balance_gwei).map(|gwei| gwei.to_string()),
+            "validator_status": validator.map(|validator| &validator.status), "status": status, "message": message,
+            "balance": validator.and_then(|validator| validator.balance_gwei).map(|gwei| gwei.to_string()),
             "withdrawal_address": validator.and_then(Validator::withdrawal_address),
-            "consolidation_sources": sources.map(|it| it.iter().map(u64::to_string).collect::<Vec<_>>()),
+            "consolidation_sources": sources.map(|indices| indices.iter().map(u64::to_string).collect::<Vec<_>>()),
         })
     }).collect();
     if access.print_if_json(&json!({ "data": data })) {
         return;
     }
 
-    if count(rows, |it| matches!(it, Outcome::Published)) > 0 {
+    if count(rows, |outcome| matches!(outcome, Outcome::Published)) > 0 {
         output::line("A validator has duties until its exit epoch, so keep it running.");
         output::line("Repeat this command in a few minutes to see that epoch.");
     }
-    if let open @ 1.. = count(rows, |it| !it.is_done()) {
+    if let open @ 1.. = count(rows, |outcome| !outcome.is_done()) {
         output::stderr_line(&format!(
             "{open} of {} exits are not done: remove the causes above, and repeat the command",
             rows.len()
@@ -190,13 +194,13 @@ pub(super) fn print_end(rows: &[Row], access: &AccessArgs) {
 }
 
 pub(super) fn exit_code(rows: &[Row]) -> Exit {
-    if count(rows, |it| {
-        matches!(it, Outcome::Unknown(_) | Outcome::InPool)
+    if count(rows, |outcome| {
+        matches!(outcome, Outcome::Unknown(_) | Outcome::InPool)
     }) > 0
     {
         return Exit::Partly;
     }
-    Exit::from_failures(count(rows, |it| !it.is_done()), rows.len())
+    Exit::from_failures(count(rows, |outcome| !outcome.is_done()), rows.len())
 }
 
 fn count(rows: &[Row], is_counted: fn(&Outcome) -> bool) -> usize {

@@ -154,8 +154,11 @@ fn a_file_too_large_for_a_node_keeps_its_newest_records_and_its_warnings() {
 
     let report: Data<ImportedHistory> = serde_json::from_str(&stdout).unwrap();
     let line_of = |key: PublicKey| {
-        let line = report.data.iter().find(|it| it.pubkey == key.to_string());
-        line.map(|it| (it.target_epoch.clone().unwrap(), it.two_signers))
+        let line = report
+            .data
+            .iter()
+            .find(|history| history.pubkey == key.to_string());
+        line.map(|history| (history.target_epoch.clone().unwrap(), history.two_signers))
     };
     assert_eq!(line_of(busy), Some((VOTES.to_string(), false)));
     assert_eq!(line_of(doubled), Some(("9".to_owned(), true)));

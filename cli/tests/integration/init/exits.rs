@@ -26,7 +26,7 @@ fn exit(beacon: &Beacon, indices: &[u64], flags: &str) -> String {
 
 /// The command for the holder of this folder, at one node.
 fn by(site: &Site, folder: &str, place: u16, line: &str) -> String {
-    let files = ["ca", "cert", "key"].map(|it| format!("--{it} cluster/{folder}/{it}.pem"));
+    let files = ["ca", "cert", "key"].map(|name| format!("--{name} cluster/{folder}/{name}.pem"));
     let access = format!(
         "--endpoint https://{} {}",
         site.host(place),

@@ -54,7 +54,7 @@ fn until_says(cluster: &Cluster, line: &str, words: &str) -> String {
         let output = cluster.site.command(line).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat())
             .ok()
-            .filter(|it| it.contains(words))
+            .filter(|text| text.contains(words))
     })
 }
 
@@ -273,7 +273,7 @@ fn an_old_node_whose_allowlist_shuts_out_its_successor_raises_the_alarm() {
         let output = cluster.site.command(status).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat())
             .ok()
-            .filter(|it| it.contains("unidentified listener"))
+            .filter(|text| text.contains("unidentified listener"))
     });
     assert_says(&said, &["another cluster with the same keys runs"]);
 
@@ -298,7 +298,7 @@ fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operato
     let refusal = site.ends(1, "restore --dir restored --yes");
     let lost = refusal
         .lines()
-        .filter_map(|it| Some(it.split_once("add --switched-off ")?.1));
+        .filter_map(|line| Some(line.split_once("add --switched-off ")?.1));
     let restore = format!(
         "restore --dir restored --yes --switched-off {}",
         lost.into_iter().collect::<Vec<_>>().join(",")

@@ -86,7 +86,9 @@ fn watermarks(site: &Site) -> Vec<Value> {
 
 fn source_of(site: &Site, key: PublicKey) -> u64 {
     let entries = watermarks(site);
-    let entry = entries.iter().find(|it| it["pubkey"] == key.to_string());
+    let entry = entries
+        .iter()
+        .find(|entry| entry["pubkey"] == key.to_string());
     let source = entry.unwrap()["source_epoch"].as_str().unwrap();
     source.parse().unwrap()
 }
@@ -138,7 +140,7 @@ async fn a_beacon_node_that_cannot_be_trusted_changes_nothing() {
         change(&mut beacon);
         beacon.serve()
     };
-    let (healthy, syncing) = (beacon(|_| ()), beacon(|it| it.is_syncing = true));
+    let (healthy, syncing) = (beacon(|_| ()), beacon(|beacon| beacon.is_syncing = true));
 
     for (url, expected) in [
         (
@@ -148,13 +150,19 @@ async fn a_beacon_node_that_cannot_be_trusted_changes_nothing() {
         ("localhost:5052".to_owned(), "must begin with http://"),
         (format!("{healthy},{syncing}"), "is syncing"),
         (
-            beacon(|it| it.other_root = Some(Root([7; 32]).to_string())),
+            beacon(|beacon| beacon.other_root = Some(Root([7; 32]).to_string())),
             "another network",
         ),
-        (beacon(|it| it.genesis_later_s = 1), "correct genesis-time"),
-        (beacon(|it| it.slots_ahead = 5), "set the clocks"),
-        (beacon(|it| it.slots_ahead = -40), "set the clocks"),
-        (beacon(|it| it.sync_distance = 40), "is 40 slots old"),
+        (
+            beacon(|beacon| beacon.genesis_later_s = 1),
+            "correct genesis-time",
+        ),
+        (beacon(|beacon| beacon.slots_ahead = 5), "set the clocks"),
+        (beacon(|beacon| beacon.slots_ahead = -40), "set the clocks"),
+        (
+            beacon(|beacon| beacon.sync_distance = 40),
+            "is 40 slots old",
+        ),
     ] {
         for command in [IMPORT, RESUME] {
             let said = site.ends(1, &format!("{command} --beacon-url {url}"));
@@ -351,7 +359,9 @@ impl OldCluster {
     async fn log_ends(&self) -> Vec<Option<u64>> {
         let client = self.site.client("admin", &self.site.host(3));
         let members = admin::status(&client).await.unwrap().nodes.into_iter();
-        members.map(|it| it.status?.last_log_index).collect()
+        members
+            .map(|member| member.status?.last_log_index)
+            .collect()
     }
 
     /// Kills all nodes, and starts them with the newest rules and node 3's clock ahead.

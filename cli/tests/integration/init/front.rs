@@ -147,7 +147,12 @@ impl Front {
             body: serde_json::from_slice(&body).unwrap_or_default(),
         };
 
-        let handling = self.meddler.lock().unwrap().as_mut().map(|it| it(call));
+        let handling = self
+            .meddler
+            .lock()
+            .unwrap()
+            .as_mut()
+            .map(|meddle| meddle(call));
         let answer = match handling {
             None => Some(self.forward(head, body).await),
             Some(Handling::Forward(edit)) => edit(self.forward(head, body).await),
@@ -170,7 +175,10 @@ impl Front {
 
         let target = head.uri.path_and_query().unwrap().as_str();
         let answer = node.call(head.method, target, &headers, body, START).await;
-        answer.map_or_else(|_| error(StatusCode::SERVICE_UNAVAILABLE), |it| it.response)
+        answer.map_or_else(
+            |_| error(StatusCode::SERVICE_UNAVAILABLE),
+            |answer| answer.response,
+        )
     }
 }
 
@@ -197,7 +205,7 @@ pub async fn reports_of(site: &Site, key: PublicKey) -> Vec<KeyReport> {
             .only(&holder.url)
             .post::<OrderAnswer>(path::HOLDER, &inspect)
             .await;
-        reports.extend(answer.into_iter().flat_map(|it| it.keys).flatten());
+        reports.extend(answer.into_iter().flat_map(|answer| answer.keys).flatten());
     }
     reports
 }

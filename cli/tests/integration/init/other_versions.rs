@@ -38,7 +38,7 @@ fn newer_cluster() -> Site {
 fn a_node_joins_a_newer_cluster_only_after_its_upgrade() {
     let mut site = newer_cluster();
     let steps = site.ends(0, &format!("init node --dir cluster {}", site.host(2)));
-    let commands: Vec<_> = printed_commands(&steps).into_iter().collect();
+    let commands: Vec<_> = printed_commands(&steps).collect();
     let [token, _run, add] = &commands[..] else {
         panic!("{steps}")
     };

@@ -275,7 +275,7 @@ impl Drop for Site {
 
         for file in std::fs::read_dir(&self.dir).into_iter().flatten().flatten() {
             let path = file.path();
-            if path.extension().is_some_and(|it| it == "log") {
+            if path.extension().is_some_and(|str| str == "log") {
                 let log = std::fs::read_to_string(&path).unwrap_or_default();
                 eprintln!("--- {}\n{log}", file.file_name().display());
             }

@@ -138,7 +138,7 @@ fn changed_lines(site: &Site, settings: &str) -> [Vec<String>; 2] {
     [(&before, &after), (&after, &before)].map(|(text, other)| {
         let only_here = text
             .lines()
-            .filter(|line| !other.lines().any(|it| it == *line));
+            .filter(|line| !other.lines().any(|other| other == *line));
         only_here.map(str::to_owned).collect()
     })
 }
@@ -471,7 +471,7 @@ fn a_restore_remembers_the_address_of_a_host_whose_name_goes_to_a_spare() {
     let members = record["members"].as_array().unwrap().iter();
     assert_eq!(
         members
-            .map(|it| it["peer_addr"].as_str().unwrap())
+            .map(|member| member["peer_addr"].as_str().unwrap())
             .collect::<Vec<_>>(),
         [
             "10.0.0.1:9001",

@@ -93,7 +93,7 @@ impl Directory {
                 let from = file.unwrap().path();
                 if from
                     .extension()
-                    .is_some_and(|it| it == "pem" || it == "key")
+                    .is_some_and(|str| str == "pem" || str == "key")
                 {
                     let to = self.path("cluster").join(&folder);
                     fs::copy(&from, to.join(from.file_name().unwrap())).unwrap();

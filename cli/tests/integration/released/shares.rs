@@ -328,8 +328,8 @@ async fn sign_at_all_holders(directory: &Directory, key: PublicKey, slot: Slot) 
 
         let answers = holders.inspect(&[key], false).await;
         answers.reports(0).into_iter().all(|report| {
-            report.is_some_and(|it| {
-                it.watermarks.block.is_some() && it.watermarks.attestation.is_some()
+            report.is_some_and(|report| {
+                report.watermarks.block.is_some() && report.watermarks.attestation.is_some()
             })
         })
     })

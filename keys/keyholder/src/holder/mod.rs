@@ -184,7 +184,10 @@ impl ShareHolder {
             let mut records = shares.lock();
             let own_key = open.sealing_key(Some(id))?;
             for (key, (share_id, share)) in &open.shares {
-                if records.sealed_share(key).is_none_or(|it| it.data_key != id) {
+                if records
+                    .sealed_share(key)
+                    .is_none_or(|key| key.data_key != id)
+                {
                     let sealed = share.seal(*key, own_key).map_err(|_| Refusal::Failed)?;
                     records.put_share(file, share_id.dealing, sealed);
                 }

@@ -43,9 +43,10 @@ impl ShareHolder {
                 self.change_resume_floor(|floor| resume::corrected(floor, justified));
                 Vec::new()
             }
-            Order::Raise { histories } => {
-                histories.iter().map(|it| self.raise(&holder, it)).collect()
-            }
+            Order::Raise { histories } => histories
+                .iter()
+                .map(|history| self.raise(&holder, history))
+                .collect(),
             Order::BoundFloor(bounds) => {
                 self.change_resume_floor(|floor| bounds.apply(&holder, floor));
                 Vec::new()

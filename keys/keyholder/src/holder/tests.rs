@@ -256,7 +256,7 @@ async fn a_crash_at_any_step_of_a_rewrap_loses_no_share() {
         assert_eq!(Site::start(&bytes, HOST).sign_block(1, 1).await, Ok(1));
     }
     assert!(
-        !site.bytes().windows(100).any(|it| it == [1; 100]),
+        !site.bytes().windows(100).any(|window| window == [1; 100]),
         "the old key remains"
     );
 }
@@ -538,7 +538,7 @@ async fn the_largest_record_fits_its_slot() {
 fn the_holder_of_the_fuzz_target_signs_and_refuses() {
     let me = ShareHolder::new(Arc::default()).me(&HOST);
     let [first, rival, next] =
-        [block(1, 1), block(1, 2), block(2, 1)].map(|it| Site::question(it).messages[0]);
+        [block(1, 1), block(1, 2), block(2, 1)].map(|object| Site::question(object).messages[0]);
 
     let signed = fuzzing::signed(&me, KEY, vec![first, rival, next]);
     assert_eq!(signed, [first, next]);

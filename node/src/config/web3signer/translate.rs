@@ -447,9 +447,10 @@ pub(super) fn import_url(given: &[OptionValue]) -> Option<String> {
 /// or name another schema.
 pub(super) fn database_password(given: &[OptionValue]) -> PasswordSource {
     let has_parameters =
-        |it: &OptionValue| it.option.meaning == Meaning::Database && it.text.contains('?');
-    let is_password = |it: &&OptionValue| {
-        it.option
+        |value: &OptionValue| value.option.meaning == Meaning::Database && value.text.contains('?');
+    let is_password = |value: &&OptionValue| {
+        value
+            .option
             .names()
             .any(|name| name == "slashing-protection-db-password")
     };

@@ -59,6 +59,6 @@ impl<T> Checked<T> {
     }
 
     pub(super) fn after(value: T, check: Result<(), CallError>) -> Self {
-        Self::doubted(value, check.err().map(|it| one_line(&it)))
+        Self::doubted(value, check.err().map(|error| one_line(&error)))
     }
 }

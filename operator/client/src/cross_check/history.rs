@@ -40,7 +40,7 @@ pub async fn export(
     let mut histories: BTreeMap<_, _> = file
         .reduce()
         .into_iter()
-        .map(|it| (it.public_key, it))
+        .map(|history| (history.public_key, history))
         .collect();
     let census = match selection {
         KeySelection::All => holders.census(histories.keys().copied()).await,
@@ -48,7 +48,7 @@ pub async fn export(
     };
 
     // Its cause is usually the same for all keys.
-    let mut doubt = census.holders.enough().err().map(|it| it.to_string());
+    let mut doubt = census.holders.enough().err().map(|error| error.to_string());
     for (key, reports) in &census.keys {
         let history = histories
             .entry(*key)
@@ -105,7 +105,7 @@ async fn agreed_history(
     let (histories, doubt) = answers.agree(|file| {
         file.reduce()
             .into_iter()
-            .map(|it| (it.public_key, it))
+            .map(|history| (history.public_key, history))
             .collect()
     });
     Ok(Checked::doubted(
@@ -141,14 +141,15 @@ pub async fn watermarks(
         other => return Ok(Checked::after(ask(client).await?, other.map(drop))),
     };
 
-    let (rows, doubt) = answers.agree(|it| {
-        it.data
+    let (rows, doubt) = answers.agree(|watermarks| {
+        watermarks
+            .data
             .iter()
             .map(|row| (row.pubkey.clone(), row.clone()))
             .collect()
     });
     let watermarks = Watermarks {
-        high_watermark: answers.agree_on(|it| it.high_watermark.clone())?,
+        high_watermark: answers.agree_on(|watermarks| watermarks.high_watermark.clone())?,
         data: rows.into_values().collect(),
     };
     Ok(Checked::doubted(watermarks, doubt))
@@ -191,10 +192,14 @@ pub async fn import(
             .confirm(async |node| Ok(is_repetition(&report.data, &merge(node).await?.data)))
             .await?;
 
-        let merged = report.data.iter().filter(|it| it.status != "error");
-        let merged: BTreeSet<PublicKey> = merged.flat_map(|it| it.pubkey.parse()).collect();
+        let merged = report
+            .data
+            .iter()
+            .filter(|history| history.status != "error");
+        let merged: BTreeSet<PublicKey> =
+            merged.flat_map(|history| history.pubkey.parse()).collect();
         let mut histories = parse_history(&file)?.reduce();
-        histories.retain(|it| merged.contains(&it.public_key));
+        histories.retain(|history| merged.contains(&history.public_key));
         holders.raise(&histories, allow_future).await
     };
     let check = tell_holders.await;
@@ -260,14 +265,17 @@ async fn all_keys(
     raised: &Raised,
 ) -> Result<Checked<BTreeSet<PublicKey>>, CallError> {
     let logged = holders.logged_keys().await?.entries;
-    let printed = raised.data.iter().flat_map(|it| it.pubkey.parse());
+    let printed = raised
+        .data
+        .iter()
+        .flat_map(|validator| validator.pubkey.parse());
     let census = holders.census(printed.chain(logged.keys().copied())).await;
     census.holders.enough()?;
 
     let mut keys = BTreeSet::new();
     let mut doubt = None;
     for (key, reports) in &census.keys {
-        let who = match protection::inclusion(reports, logged.get(key).map(|it| it.shared)) {
+        let who = match protection::inclusion(reports, logged.get(key).map(|entry| entry.shared)) {
             Inclusion::Included => {
                 keys.insert(*key);
                 continue;

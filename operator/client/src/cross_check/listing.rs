@@ -70,7 +70,10 @@ impl KeyList {
         }
         list.data = merged.into_values().collect();
 
-        if list.endpoints.iter().any(|it| it.error.is_none())
+        if list
+            .endpoints
+            .iter()
+            .any(|endpoint| endpoint.error.is_none())
             && let Err(error) = list.check(client).await
         {
             list.doubts.push(one_line(&error));
@@ -88,7 +91,7 @@ impl KeyList {
                 self.warnings.extend(view.describe_disputes());
                 return Ok(());
             }
-        } else if !self.data.is_empty() && self.data.iter().all(|it| !it.shared) {
+        } else if !self.data.is_empty() && self.data.iter().all(|key| !key.shared) {
             return Ok(());
         }
 
@@ -96,7 +99,7 @@ impl KeyList {
         if reported.is_some() || client.has_threshold_keys() || !self.data.is_empty() {
             self.doubts.push(NOT_ASKED.to_owned());
         }
-        if reported.is_some_and(|it| it.has_strays) {
+        if reported.is_some_and(|holder| holder.has_strays) {
             self.warnings.push(STRAYS.to_owned());
         }
         Ok(())
@@ -106,7 +109,7 @@ impl KeyList {
     fn keep_to(&mut self, view: &View) {
         let logged = view.keys().keys().filter_map(|key| view.entry(key)).count();
         for ListingEndpoint { url, keys, .. } in &self.endpoints {
-            if let Some(count) = keys.filter(|it| *it != logged) {
+            if let Some(count) = keys.filter(|count| *count != logged) {
                 self.is_disputed = true;
                 self.warnings.push(format!(
                     "{url} lists {count} keys, but two nodes agree on {logged}. Unless another command was \
@@ -118,7 +121,7 @@ impl KeyList {
         let mut open_on: BTreeMap<_, _> = self
             .data
             .drain(..)
-            .map(|it| (it.pubkey, it.open_on))
+            .map(|key| (key.pubkey, key.open_on))
             .collect();
         let keys = view.select(KeyView::may_sign_here).into_iter();
         self.data.extend(keys.map(|key| ListedKey {
@@ -133,9 +136,11 @@ impl ListedKey {
     fn new(pubkey: PublicKey, entry: Option<&KeyEntry>) -> Self {
         Self {
             pubkey,
-            data_key: entry.map(|it| it.data_key.clone()).unwrap_or_default(),
-            sealer: entry.and_then(|it| it.sealer.clone()),
-            shared: entry.is_none_or(|it| it.shared),
+            data_key: entry
+                .map(|entry| entry.data_key.clone())
+                .unwrap_or_default(),
+            sealer: entry.and_then(|entry| entry.sealer.clone()),
+            shared: entry.is_none_or(|entry| entry.shared),
             sources: entry.and_then(|entry| entry.sources),
             hold: entry.and_then(|entry| entry.hold),
             open_on: Vec::new(),

@@ -39,7 +39,7 @@ pub async fn fact<T: Clone + PartialEq>(
 
     let ask = async |node: &ClusterClient| {
         let mut status = admin::status(node).await?;
-        status.nodes.retain(|it| it.id == status.node);
+        status.nodes.retain(|member| member.id == status.node);
         Ok(read(&status))
     };
     let answers = holders.read(ask).await?;

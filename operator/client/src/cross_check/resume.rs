@@ -58,7 +58,7 @@ pub enum Outcome {
 /// Whether the cluster signs nothing until it is resumed.
 pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallError> {
     let awaits = |status: &ClusterStatus| {
-        let mut times = status.reports().flat_map(|it| &it.description.time);
+        let mut times = status.reports().flat_map(|node| &node.description.time);
         times.any(|time| time.awaits_resume)
     };
     fact(client, awaits).await
@@ -211,13 +211,13 @@ fn confirmed(
         bounds.are_reached(reports)
     };
     let kept = awaited_floor(reports, logged).filter(is_enforced);
-    let limit = bounds.latest_floor(reports, logged).map(|it| Floor {
-        source: source.unwrap_or(it.source).min(it.target),
-        ..it
+    let limit = bounds.latest_floor(reports, logged).map(|floor| Floor {
+        source: source.unwrap_or(floor.source).min(floor.target),
+        ..floor
     });
     let floor = kept.or(limit);
 
-    resumed.epoch = floor.map_or(0, |it| it.target.saturating_add(1));
+    resumed.epoch = floor.map_or(0, |floor| floor.target.saturating_add(1));
     resumed.wait = confirmed_time(reports)
         .and_then(|(clock, now_ms)| Wait::for_epoch(resumed.epoch, clock, now_ms));
     let floor = floor.unwrap_or_default();
@@ -247,7 +247,7 @@ fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
 
 /// Says so if only the log waits for a later epoch.
 fn shorter_wait(bounds: Bounds, logged: Option<Floor>) -> Option<String> {
-    let logged = logged.filter(|it| bounds.fall_short_of(*it))?;
+    let logged = logged.filter(|floor| bounds.fall_short_of(*floor))?;
     Some(format!(
         "the holders sign from epoch {} on, and only the log's floor lasts through epoch {}. If no operator has \
          chosen that, one host may have. --at-epoch sets the epoch for all",
@@ -281,7 +281,7 @@ async fn logged_floor(client: &ClusterClient) -> Option<Floor> {
     let read = |status: &ClusterStatus| {
         status
             .reports()
-            .find_map(|it| it.description.time.as_ref()?.last_floor)
+            .find_map(|node| node.description.time.as_ref()?.last_floor)
     };
     let floor = fact(client, read).await.ok()?;
     floor.despite_doubts("the hosts that answer agree, and the calls report a silent one")
@@ -328,7 +328,7 @@ async fn bounds_for_holders(
     if census
         .keys
         .values()
-        .any(|it| would_stop_votes(&reports, it, floor))
+        .any(|listed| would_stop_votes(&reports, listed, floor))
     {
         let is_behind = kept.first_epoch() < raised.first_epoch();
         return Checked::doubted(kept, is_behind.then(|| SEEMS_STALLED.to_owned()));

@@ -37,7 +37,7 @@ impl View {
         let Some(holders) = client.holders()? else {
             let entries = keys::list(client).await?.into_iter();
             let logged = LoggedKeys {
-                entries: entries.map(|it| (it.pubkey, it)).collect(),
+                entries: entries.map(|entry| (entry.pubkey, entry)).collect(),
                 instance: client.instance().map(str::to_owned),
                 doubt: None,
             };
@@ -116,10 +116,20 @@ impl View {
     #[must_use]
     pub fn hosts(&self) -> Vec<ListedHost<'_>> {
         let answers = &self.census.holders;
-        let is_unique = |node: &u64| answers.received().filter(|it| it.node == *node).count() == 1;
+        let is_unique = |node: &u64| {
+            answers
+                .received()
+                .filter(|answer| answer.node == *node)
+                .count()
+                == 1
+        };
         let hosts = answers.0.iter().map(|(name, answer)| ListedHost {
             name,
-            node: answer.as_ref().ok().map(|it| it.node).filter(is_unique),
+            node: answer
+                .as_ref()
+                .ok()
+                .map(|answer| answer.node)
+                .filter(is_unique),
             is_forbidden: answer.as_ref().is_err_and(CallError::is_forbidden),
         });
         hosts.collect()

@@ -39,7 +39,7 @@ impl Holders<'_> {
         for (position, list) in lists.into_iter().enumerate() {
             match list {
                 // No honest holder lists that record, which is not a validator's.
-                Ok(list) => keys.extend(list.into_iter().filter(|it| *it != ALL_KEYS)),
+                Ok(list) => keys.extend(list.into_iter().filter(|key| *key != ALL_KEYS)),
                 Err(error) => census.record_failure(position, error),
             }
         }
@@ -165,9 +165,9 @@ impl Census {
             .holders
             .0
             .iter()
-            .filter_map(|(_, it)| it.as_ref().err());
+            .filter_map(|(_, answer)| answer.as_ref().err());
         self.holders.received().next().is_none()
-            && errors.filter(|it| it.is_forbidden()).count() >= WITNESSES
+            && errors.filter(|error| error.is_forbidden()).count() >= WITNESSES
     }
 
     fn record_failure(&mut self, position: usize, error: CallError) {

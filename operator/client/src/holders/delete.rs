@@ -84,7 +84,10 @@ impl Holders<'_> {
             statuses.insert(*key, status);
         }
 
-        let histories = outcomes.into_values().flatten().map(|it| it.history);
+        let histories = outcomes
+            .into_values()
+            .flatten()
+            .map(|stopped| stopped.history);
         Ok(Deletion {
             data: keys.iter().map(|key| statuses[key].clone()).collect(),
             slashing_protection: Interchange::for_other_signers(logged.root, histories).to_json(),
@@ -104,12 +107,14 @@ impl Holders<'_> {
         &self,
         outcomes: &BTreeMap<PublicKey, Result<Stopped, String>>,
     ) -> LoggedKeys {
-        if outcomes.values().flatten().all(|it| it.was_held) {
+        if outcomes.values().flatten().all(|stopped| stopped.was_held) {
             return LoggedKeys::default();
         }
         // Without the list no key counts as whole, which only raises its history.
         let listed = self.logged_keys().await.ok();
-        listed.filter(|it| it.doubt.is_none()).unwrap_or_default()
+        listed
+            .filter(|keys| keys.doubt.is_none())
+            .unwrap_or_default()
     }
 
     /// Every node is told, so that none can feign the deletion or hold it up.
@@ -126,15 +131,15 @@ impl Holders<'_> {
             let failed = keys
                 .iter()
                 .zip(statuses)
-                .filter(|(_, it)| it.status == "error");
+                .filter(|(_, key)| key.status == "error");
             failed
-                .map(|(key, it)| (*key, it.message.clone().unwrap_or_default()))
+                .map(|(key, outcome)| (*key, outcome.message.clone().unwrap_or_default()))
                 .collect()
         });
         let (histories, doubt) = answers.agree(|(_, file)| {
             file.reduce()
                 .into_iter()
-                .map(|it| (it.public_key, it))
+                .map(|history| (history.public_key, history))
                 .collect()
         });
         if let Some(reason) = doubt {
@@ -209,7 +214,7 @@ impl Stopped {
         let entry = listed.entries.get(&self.history.public_key);
         let is_logged = entry.is_some() || logged.is_some();
         // Only the log ever has the records of a whole key.
-        if !entry.is_some_and(|it| it.open && !it.shared)
+        if !entry.is_some_and(|entry| entry.open && !entry.shared)
             && let Some(history) =
                 history_without_witnesses(&self.reports, &self.history, is_logged)
         {
@@ -259,11 +264,11 @@ impl Stopped {
     }
 
     fn describe_untimely(&self, logged: &HistoryImport) -> String {
-        let block = logged.block.map(|it| format!("slot {}", it.slot));
-        let vote = logged.attestation.map(|it| {
+        let block = logged.block.map(|block| format!("slot {}", block.slot));
+        let vote = logged.attestation.map(|vote| {
             format!(
                 "source epoch {}, target epoch {}",
-                it.max_source_epoch, it.max_target_epoch
+                vote.max_source_epoch, vote.max_target_epoch
             )
         });
         let record = block.into_iter().chain(vote).collect::<Vec<_>>().join(", ");

@@ -197,7 +197,7 @@ impl Holders<'_> {
         terms: ImportTerms<'_>,
     ) -> Result<Vec<KeyStatus>, CallError> {
         let mut statuses = keys::record_shared(self.cluster, keys, terms).await?;
-        let is_listed = |it: &KeyStatus| matches!(it.status.as_str(), "imported" | "duplicate");
+        let is_listed = |key: &KeyStatus| matches!(key.status.as_str(), "imported" | "duplicate");
 
         let mut listed = Vec::new();
         for (key, status) in keys.iter().zip(&mut statuses) {
@@ -228,7 +228,9 @@ impl Holders<'_> {
         let answers = self.inspect(keys, false).await;
         let mut groups: BTreeMap<bool, Vec<PublicKey>> = BTreeMap::new();
         for (index, key) in keys.iter().enumerate() {
-            let is_repairable = terms.repairable.is_some_and(|it| it.contains(key));
+            let is_repairable = terms
+                .repairable
+                .is_some_and(|repairable| repairable.contains(key));
             let is_doubted = doubts_listing(&answers.reports(index), is_repairable);
             groups.entry(is_doubted).or_default().push(*key);
         }
@@ -264,8 +266,8 @@ impl Holders<'_> {
             } in objections
             {
                 if let Some(key) = pubkey
-                    .and_then(|it| it.parse().ok())
-                    .filter(|it| keys.contains(it))
+                    .and_then(|text| text.parse().ok())
+                    .filter(|key| keys.contains(key))
                 {
                     let reasons = objectors.entry(key).or_default();
                     reasons
@@ -303,8 +305,10 @@ impl Holders<'_> {
         keys.dedup();
 
         let file = terms.history.map(parse_history).transpose()?;
-        let histories = file.iter().flat_map(|it| it.reduce());
-        let mut histories: BTreeMap<_, _> = histories.map(|it| (it.public_key, it)).collect();
+        let histories = file.iter().flat_map(|interchange| interchange.reduce());
+        let mut histories: BTreeMap<_, _> = histories
+            .map(|history| (history.public_key, history))
+            .collect();
 
         // A node's refusal must come before the shares are out.
         let mut failures = self.objections_of_log(&keys, terms).await?;
@@ -327,7 +331,7 @@ impl Holders<'_> {
                 .reports(index)
                 .into_iter()
                 .flatten()
-                .find(|it| it.record.share.is_some());
+                .find(|report| report.record.share.is_some());
             pause = pause.or_else(|| rest_of_epoch(with_share?.holder.clock?, now_ms()));
 
             let history = histories
@@ -354,7 +358,7 @@ impl Holders<'_> {
 
     /// A holder that took a new id for each attempt would fill the others' records with sets.
     fn check_same_ids(&self, answers: &Answers) -> Result<(), CallError> {
-        let ids: Vec<_> = answers.received().map(|it| it.holder.id).collect();
+        let ids: Vec<_> = answers.received().map(|answer| answer.holder.id).collect();
         let first = self.cluster.holder_ids.get_or_init(|| ids.clone());
         match self.names().zip(&ids).find(|(_, id)| !first.contains(id)) {
             Some((name, _)) => Err(refusal(format!(
@@ -387,7 +391,7 @@ impl Holders<'_> {
         if !is_accepted && may_sign_elsewhere(&reports, terms.history.map(|_| history)) {
             let has_deletion = |position: &usize| {
                 let report = reports[*position].as_ref();
-                report.is_some_and(|it| it.record.deleted_at_ms().is_some())
+                report.is_some_and(|report| report.record.deleted_at_ms().is_some())
             };
             let witnesses: Vec<_> = (0..reports.len()).filter(has_deletion).collect();
             return Err(format!(
@@ -425,7 +429,7 @@ impl Holders<'_> {
             stop: stop.clone(),
             keys: candidates
                 .iter()
-                .map(|it| (it.history.public_key, it.waivers[holder]))
+                .map(|candidate| (candidate.history.public_key, candidate.waivers[holder]))
                 .collect(),
         };
         let answers = self
@@ -529,7 +533,8 @@ mod tests {
     #[test]
     fn an_import_waits_only_if_the_next_epoch_is_lost_anyway() {
         let mainnet = SlotClock::new(0, 12_000, 32).unwrap();
-        let pause_at = |second: u64| rest_of_epoch(mainnet, second * 1000).map(|it| it.as_secs());
+        let pause_at =
+            |second: u64| rest_of_epoch(mainnet, second * 1000).map(|rest| rest.as_secs());
         assert_eq!(
             [0, 358, 359, 383, 384].map(pause_at),
             [None, None, Some(25), Some(1), None]

@@ -83,8 +83,9 @@ impl ClusterClient {
 }
 
 fn read_list(file: &Path) -> Result<Vec<ListedHolder>, String> {
-    let text = consigner_base::text::read(file, LIST_BYTES_MAX).map_err(|it| it.to_string())?;
-    let HolderList { holders } = serde_json::from_str(&text).map_err(|it| it.to_string())?;
+    let text =
+        consigner_base::text::read(file, LIST_BYTES_MAX).map_err(|error| error.to_string())?;
+    let HolderList { holders } = serde_json::from_str(&text).map_err(|error| error.to_string())?;
     if !HOLDERS.contains(&holders.len()) {
         return Err(format!(
             "it must list 3 to 7 holders, not {}",
@@ -206,7 +207,10 @@ impl Answers {
             return Ok(answers);
         }
 
-        let mut errors = self.0.iter().filter_map(|(_, it)| it.as_ref().err());
+        let mut errors = self
+            .0
+            .iter()
+            .filter_map(|(_, answer)| answer.as_ref().err());
         Err(CallError::Holders {
             reason: format!(
                 "{needed} of the {} listed holders must answer, so repair or replace these: {}",
@@ -240,7 +244,7 @@ impl Answers {
         };
         self.0
             .iter()
-            .map(|(_, it)| report(it.as_ref().ok()?))
+            .map(|(_, answer)| report(answer.as_ref().ok()?))
             .collect()
     }
 
@@ -260,7 +264,7 @@ impl Answers {
     pub(crate) fn names(&self, positions: &[usize]) -> String {
         positions
             .iter()
-            .map(|it| self.0[*it].0.as_str())
+            .map(|position| self.0[*position].0.as_str())
             .collect::<Vec<_>>()
             .join(", ")
     }

@@ -52,7 +52,7 @@ impl Holders<'_> {
             let is_late = async {
                 let _sender_outlives_us = ended
                     .subscribe()
-                    .wait_for(|it| *it >= WITNESSES)
+                    .wait_for(|count| *count >= WITNESSES)
                     .await
                     .is_ok();
                 tokio::time::sleep(ORDER_TIMEOUT).await;
@@ -155,8 +155,11 @@ impl Holders<'_> {
         };
         let (mut entries, doubt) = answers.agree(|(list, _)| list.iter().map(comparable).collect());
 
-        let (open, _) =
-            answers.agree(|(list, _)| list.iter().map(|it| (it.pubkey, it.open)).collect());
+        let (open, _) = answers.agree(|(list, _)| {
+            list.iter()
+                .map(|entry| (entry.pubkey, entry.open))
+                .collect()
+        });
         for (key, entry) in &mut entries {
             entry.open = open.get(key) == Some(&true);
         }
@@ -246,7 +249,7 @@ impl<T> NodeAnswers<T> {
                 "no two nodes confirm {claim}{reasons}. Repeat the command while all nodes run, and \
                  replace a host that goes on contradicting the others"
             ),
-            is_transient: failures.filter(|(_, it)| !it.is_transient()).count() < WITNESSES,
+            is_transient: failures.filter(|(_, error)| !error.is_transient()).count() < WITNESSES,
         }
     }
 }

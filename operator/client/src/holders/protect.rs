@@ -29,18 +29,18 @@ impl Holders<'_> {
         histories: &[HistoryImport],
         allow_future: bool,
     ) -> Result<(), CallError> {
-        let keys: Vec<_> = histories.iter().map(|it| it.public_key).collect();
+        let keys: Vec<_> = histories.iter().map(|history| history.public_key).collect();
         let before = self.inspect(&keys, false).await;
         let is_allowed =
             |index| allow_future || may_raise(&before.reports(index), &histories[index]);
-        let allowed = (0..histories.len()).filter(|it| is_allowed(*it));
+        let allowed = (0..histories.len()).filter(|index| is_allowed(*index));
 
         // An empty order shows first whether enough holders take it. One that was raised alone would
         // look as if it lied about the time.
         let raise = |histories| self.order_all(Order::Raise { histories });
         let mut raised = raise(Vec::new()).await;
         if raised.at_least(WITNESSES).is_ok() {
-            raised = raise(allowed.map(|it| histories[it].clone()).collect()).await;
+            raised = raise(allowed.map(|index| histories[index].clone()).collect()).await;
         }
 
         let answers = self.inspect(&keys, false).await;
@@ -116,7 +116,7 @@ fn not_enforced(what: &str, answers: &Answers) -> CallError {
     let failures: String = answers
         .failures(None)
         .iter()
-        .map(|it| format!("; {it}"))
+        .map(|failure| format!("; {failure}"))
         .collect();
     refusal(format!(
         "too few holders have taken {what}, so an intruder could get a rival signed. \

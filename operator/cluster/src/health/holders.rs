@@ -17,8 +17,11 @@ pub(super) fn are_nodes_healthy(status: &ClusterStatus) -> bool {
         && !health.holds.is_some_and(HoldsStatus::needs_operator)
         && health
             .other_signer_finding()
-            .is_none_or(|it| it.level < Level::Critical)
-        && health.holders.as_ref().is_none_or(|it| it.spare() > 0)
+            .is_none_or(|finding| finding.level < Level::Critical)
+        && health
+            .holders
+            .as_ref()
+            .is_none_or(|holder| holder.spare() > 0)
 }
 
 /// What a healthy report lacks, the worst first. Anything above a notice forbids a restart.
@@ -42,7 +45,7 @@ pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec
 
     let has_strays = ClusterHealth::of(status)
         .holders
-        .is_some_and(|it| it.has_strays);
+        .is_some_and(|holder| holder.has_strays);
     match View::take(client, &[]).await {
         Ok(view) if view.is_forbidden() => vec![unchecked(
             Level::Notice,
@@ -79,18 +82,18 @@ fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
     let hosts = view.hosts();
     let not_asked = status
         .reports()
-        .filter(|node| hosts.iter().all(|it| it.node != Some(node.id)));
+        .filter(|node| hosts.iter().all(|host| host.node != Some(node.id)));
     let (silent, vouched_for): (Vec<_>, Vec<_>) = not_asked.partition(|node| {
         hosts
             .iter()
-            .any(|it| is_host_of(it, node) && !it.is_forbidden)
+            .any(|host| is_host_of(host, node) && !host.is_forbidden)
     });
 
     let mut findings: Vec<_> = find_dispute(view).into_iter().collect();
     findings.extend(find_key_without_spare(view, vouched_for.len()));
     let mut doubts: Vec<_> = silent
         .iter()
-        .map(|it| format!("No holder answers for node {}", it.id))
+        .map(|node| format!("No holder answers for node {}", node.id))
         .collect();
     doubts.extend(view.doubts());
     if !doubts.is_empty() {
@@ -105,10 +108,10 @@ fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
 }
 
 async fn find_longer_wait(client: &ClusterClient, status: &ClusterStatus) -> Option<Finding> {
-    let times = status.reports().flat_map(|it| &it.description.time);
+    let times = status.reports().flat_map(|node| &node.description.time);
     let logged = times
-        .filter_map(|it| it.last_floor)
-        .min_by_key(|it| it.target);
+        .filter_map(|time| time.last_floor)
+        .min_by_key(|floor| floor.target);
     Some(Finding {
         level: Level::Notice,
         what: "the holders sign no votes or blocks yet".to_owned(),

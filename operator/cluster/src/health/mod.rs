@@ -33,13 +33,13 @@ pub struct Status {
 impl Status {
     /// The name and the host of each member. For a silent one, only the overview has them.
     pub fn hosts(&self) -> BTreeMap<u64, [&str; 2]> {
-        let rows = self.overview.iter().flat_map(|it| &it.members);
-        let known = rows.filter_map(|it| Some((it.id, [it.name.as_str(), it.host.as_ref()?])));
+        let rows = self.overview.iter().flat_map(|overview| &overview.members);
+        let known = rows.filter_map(|row| Some((row.id, [row.name.as_str(), row.host.as_ref()?])));
         let reported = self.cluster.reports();
-        let reported = reported.map(|it| {
+        let reported = reported.map(|node| {
             (
-                it.id,
-                [it.member.name.as_str(), host::of(&it.member.peer_addr)],
+                node.id,
+                [node.member.name.as_str(), host::of(&node.member.peer_addr)],
             )
         });
         known.chain(reported).collect()
@@ -47,7 +47,10 @@ impl Status {
 
     pub fn add_holder_findings(&mut self, findings: Vec<Finding>) {
         if let Some(overview) = &mut self.overview {
-            if let Some(worst) = findings.first().filter(|it| it.level > Level::Notice) {
+            if let Some(worst) = findings
+                .first()
+                .filter(|finding| finding.level > Level::Notice)
+            {
                 let verdict = &mut overview.verdict;
                 // The nodes' summary says how many of them may fail, whatever else is wrong.
                 "The holders do not confirm the nodes' report, so stop no node yet."
@@ -59,9 +62,11 @@ impl Status {
             }
             overview
                 .findings
-                .retain(|known| findings.iter().all(|it| it.what != known.what));
+                .retain(|known| findings.iter().all(|finding| finding.what != known.what));
             overview.findings.splice(0..0, findings.iter().cloned());
-            overview.findings.sort_by_key(|it| Reverse(it.level));
+            overview
+                .findings
+                .sort_by_key(|finding| Reverse(finding.level));
         }
         self.holder_findings = findings;
     }
@@ -72,7 +77,7 @@ pub fn is_healthy(status: &Status) -> bool {
         && status
             .holder_findings
             .iter()
-            .all(|it| it.level <= Level::Notice)
+            .all(|finding| finding.level <= Level::Notice)
         && admin::are_one_cluster(&status.endpoints)
 }
 

@@ -74,7 +74,7 @@ pub(super) async fn check_enough_remain(
     let members = |status: &ClusterStatus| {
         let ids = status
             .reports()
-            .flat_map(|it| it.voters.iter().chain(&it.learners));
+            .flat_map(|node| node.voters.iter().chain(&node.learners));
         ids.copied().collect::<BTreeSet<_>>()
     };
     let mut staying = cross_check::fact(client, members)
@@ -85,7 +85,7 @@ pub(super) async fn check_enough_remain(
     let stays = |position: &usize| {
         hosts[*position]
             .node
-            .is_some_and(|it| staying.contains(&it))
+            .is_some_and(|node| staying.contains(&node))
     };
     let positions: Vec<_> = (0..hosts.len()).filter(stays).collect();
 

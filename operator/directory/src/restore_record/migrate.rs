@@ -7,17 +7,17 @@ use std::collections::BTreeSet;
 pub(super) fn flags_of_script(line: &str) -> RememberedFlags {
     let (quoted, ignored) = line.split_once("--ignore-disk").unwrap_or((line, ""));
     let words = quoted.trim().trim_matches('\'').split("' '");
-    let words: Vec<_> = words.map(|it| it.replace("'\\''", "'")).collect();
+    let words: Vec<_> = words.map(|word| word.replace("'\\''", "'")).collect();
     let values = |flag: &'static str| {
         words
             .windows(2)
-            .filter(move |it| it[0] == flag)
-            .map(|it| &it[1])
+            .filter(move |pair| pair[0] == flag)
+            .map(|pair| &pair[1])
     };
     let paths = |flag| values(flag).flat_map(std::path::absolute);
     RememberedFlags {
         deleted: values("--deleted")
-            .flat_map(|it| it.split(','))
+            .flat_map(|word| word.split(','))
             .flat_map(str::parse)
             .collect(),
         policy: paths("--policy").next(),

@@ -173,9 +173,12 @@ impl Record {
 
     /// The keys that the operator has named since this cluster was lost.
     pub fn deleted_since(&self, source: ClusterId) -> BTreeSet<PublicKey> {
-        let later = self.earlier.iter().take_while(|it| it.cluster != source);
+        let later = self
+            .earlier
+            .iter()
+            .take_while(|earlier| earlier.cluster != source);
         later
-            .flat_map(|it| &it.deleted)
+            .flat_map(|earlier| &earlier.deleted)
             .chain(&self.flags.deleted)
             .copied()
             .collect()
@@ -195,7 +198,7 @@ mod tests {
     fn deleted_keys_stay_out_of_every_restore_from_older_sources() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        let [lost, restored] = [1, 2].map(|it| ClusterId([it; 16]));
+        let [lost, restored] = [1, 2].map(|byte| ClusterId([byte; 16]));
         let key = PublicKey([7; 48]);
         let next = || Record::after(dir, restored, Vec::new(), [].into()).unwrap();
 

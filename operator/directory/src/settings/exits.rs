@@ -39,8 +39,8 @@ pub fn merge(installed: &str, new: &str) -> Result<String> {
     let merged = Overlay::new(change).write_into(&installed)?;
 
     // An overlay knows only the layout that `init` writes.
-    let is_exact = list_in(&merged).is_ok_and(|it| it == list)
-        && other_settings(&merged).is_ok_and(|it| it == kept);
+    let is_exact = list_in(&merged).is_ok_and(|exits| exits == list)
+        && other_settings(&merged).is_ok_and(|settings| settings == kept);
     if !is_exact {
         bail!(
             "it has a mistake, or an unusual layout: edit {} there by hand",

@@ -84,7 +84,8 @@ impl Change {
 
 impl fmt::Display for Change {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [from, to] = [&self.from, &self.to].map(|it| it.as_deref().unwrap_or("(not set)"));
+        let [from, to] =
+            [&self.from, &self.to].map(|value| value.as_deref().unwrap_or("(not set)"));
         write!(formatter, "{}: {from} -> {to}", self.setting)
     }
 }

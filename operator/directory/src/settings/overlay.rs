@@ -125,7 +125,9 @@ fn edit(lines: &mut [String], section: &Tree, overlay: &Tree, indent: &str) -> R
             continue;
         };
 
-        let is_section = entries(entry).iter().any(|(_, it)| it.line > entry.line);
+        let is_section = entries(entry)
+            .iter()
+            .any(|(_, tree)| tree.line > entry.line);
         if is_section {
             let below = edit(lines, entry, value, &format!("{indent}  "))?;
             lines[entry.line - 1].push_str(&below);
@@ -162,7 +164,7 @@ fn needs_no_quotes(text: &str) -> bool {
         && !text.eq_ignore_ascii_case("null")
         && text
             .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "-_./".contains(it))
+            .all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter))
 }
 
 #[cfg(test)]
@@ -220,7 +222,11 @@ mod tests {
             ),
             ("keys.sealer.local.key-file: k\nkeys.sealer.local:", true),
         ] {
-            let lines: Vec<_> = overlay(text).conflicts.iter().map(|it| it.line).collect();
+            let lines: Vec<_> = overlay(text)
+                .conflicts
+                .iter()
+                .map(|conflict| conflict.line)
+                .collect();
             assert_eq!(
                 lines,
                 is_conflict.then_some(2).into_iter().collect::<Vec<_>>(),

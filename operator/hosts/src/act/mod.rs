@@ -77,8 +77,8 @@ impl Actor<'_> {
                     .await
             }
             Action::Remove(id) => {
-                self.await_cluster(|it| {
-                    self.relevant(it)
+                self.await_cluster(|cluster| {
+                    self.relevant(cluster)
                         .without(*id)
                         .map(drop)
                         .map_err(Error::from)
@@ -144,8 +144,8 @@ impl Actor<'_> {
     async fn set_aside(&self, id: u64, former: Option<u64>) -> Result<()> {
         // If the cluster refuses the new id, the old node must still run.
         self.tools.make_token(self.goal, id).await?;
-        self.await_cluster(|it| {
-            self.relevant(it)
+        self.await_cluster(|cluster| {
+            self.relevant(cluster)
                 .may_stop(former.as_slice())
                 .context(NOT_SPARE)
         })
@@ -166,7 +166,7 @@ impl Actor<'_> {
             Keeping::Stuck => bail!("{}", why_stuck()),
         };
 
-        let token = if self.goal.node(id).is_some_and(|it| it.joins) {
+        let token = if self.goal.node(id).is_some_and(|node| node.joins) {
             Some(self.tools.make_token(self.goal, id).await?)
         } else {
             formation::advance(&self.goal.dir, Formation::Installing)?;

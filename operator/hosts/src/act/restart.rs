@@ -102,7 +102,9 @@ impl Actor<'_> {
 
         let mut callers = Vec::new();
         for (service, found) in &self.facts.services {
-            let runs = found.as_ref().is_ok_and(|it| it.state == State::Running);
+            let runs = found
+                .as_ref()
+                .is_ok_and(|found| found.state == State::Running);
             if matches!(service, Service::Sidecar(_)) && runs && self.is_admitted(service, id).await
             {
                 callers.push(service);
@@ -122,12 +124,12 @@ impl Actor<'_> {
     async fn is_admitted(&self, sidecar: &Service, id: u64) -> bool {
         let is_unconfirmed = self
             .found(&Service::Node(id))
-            .is_ok_and(|it| it.is_unconfirmed);
+            .is_ok_and(|found| found.is_unconfirmed);
         for node in self
             .goal
             .nodes
             .iter()
-            .filter(|it| it.id == id || is_unconfirmed)
+            .filter(|node| node.id == id || is_unconfirmed)
         {
             if self.task(sidecar, &["call", &node.url, "0"]).await.is_ok() {
                 return true;

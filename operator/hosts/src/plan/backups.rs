@@ -52,7 +52,7 @@ impl Planner<'_> {
         let reached = self.reached();
         if reached
             .iter()
-            .any(|(it, ..)| matches!(it, Service::BackupTimer(_)))
+            .any(|(service, ..)| matches!(service, Service::BackupTimer(_)))
         {
             return self.plan.notes.push(Remark::TimerByHand(service.clone()));
         }

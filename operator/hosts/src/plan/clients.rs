@@ -50,7 +50,7 @@ impl Planner<'_> {
             };
             let runs = found.state == State::Running;
             let is_old = found.runs_old_program || self.needs_package(found);
-            if runs && is_old && !self.has_step(|it| *it == restart) {
+            if runs && is_old && !self.has_step(|action| *action == restart) {
                 self.on(&target.host, restart);
             }
         }
@@ -65,7 +65,7 @@ impl Planner<'_> {
         };
         let is_needed = !delivery.is_empty();
         let copy = Action::Copy(service.clone(), delivery);
-        if is_needed && !self.has_step(|it| *it == copy) {
+        if is_needed && !self.has_step(|action| *action == copy) {
             self.on(&target.host, copy);
         }
     }
@@ -114,7 +114,7 @@ impl Planner<'_> {
 
         let settings = target.files.get(BALANCER_SETTINGS);
         let is_current =
-            settings.is_none_or(|it| found.has_content(BALANCER_SETTINGS, &it.content));
+            settings.is_none_or(|file| found.has_content(BALANCER_SETTINGS, &file.content));
         if self.options.scope.has_joins() && (!is_current || found.is_unconfirmed) {
             let is_new = !found.has(&Service::Balancer.own_file("cert.pem"));
             self.on(host, Action::ConfigureBalancer { is_new });

@@ -66,7 +66,9 @@ impl Erasure {
             (KEYHOLDER_DATA, Part::Keyholder),
         ];
         let mut places = places.into_iter();
-        if let Some((name, part)) = places.find_map(|(it, part)| Some((within(path, it)?, part))) {
+        if let Some((name, part)) =
+            places.find_map(|(place, part)| Some((within(path, place)?, part)))
+        {
             self.add(path, name, fate(goal, found, path, name, part));
         } else if within(path, RESTORE_FILES).is_some() {
             self.files.push(path.to_owned());
@@ -147,11 +149,11 @@ fn fate(goal: &Goal, found: &Found, path: &str, name: &str, part: Part) -> Fate 
     } else if is_credential {
         Fate::Erased
     } else if name.starts_with("shared/") || has_key_name(name) {
-        let is_copy = files.any(|(_, it)| checksum(&it.content) == *content);
+        let is_copy = files.any(|(_, file)| checksum(&file.content) == *content);
         if is_copy { Fate::Erased } else { Fate::Kept }
     } else if name.starts_with("tls/")
         || [revisions::FILE, "credentials.conf"].contains(&name)
-        || files.any(|(it, _)| name.starts_with(it))
+        || files.any(|(prefix, _)| name.starts_with(prefix))
     {
         Fate::NoSecret
     } else {

@@ -19,7 +19,7 @@ impl Planner<'_> {
         let reached = self.reached();
         if reached
             .iter()
-            .all(|(it, ..)| matches!(it, Service::BackupTimer(_)))
+            .all(|(service, ..)| matches!(service, Service::BackupTimer(_)))
         {
             let errors = self.facts.services.iter().filter_map(|(service, found)| {
                 let host = &self.goal.targets[service].host;

@@ -44,7 +44,7 @@ impl Planner<'_> {
         for (node, founder) in goal.nodes.iter().zip(founders) {
             let needs_install = if founder == Founder::Waiting {
                 self.found(node.id)
-                    .is_some_and(|it| self.has_news(node.id, it))
+                    .is_some_and(|found| self.has_news(node.id, found))
             } else {
                 // A silent node may belong to the cluster that an interrupted run has formed.
                 goal.formation != Formation::Forming
@@ -98,7 +98,7 @@ impl Planner<'_> {
 
         let nodes = self.goal.nodes.iter();
         let mut joining: Vec<_> = nodes
-            .filter(|it| !self.capacity.voters.contains(&it.id))
+            .filter(|node| !self.capacity.voters.contains(&node.id))
             .collect();
         // Each replacement of a dead node makes the next change safer.
         joining.sort_by_key(|node| {
@@ -265,7 +265,11 @@ impl Planner<'_> {
         let cluster = &self.facts.cluster;
         let mut leaving: Vec<_> = self.goal.dismissed.keys().copied().collect();
         leaving.retain(|id| {
-            let is_replaced = self.goal.nodes.iter().any(|it| it.replaces.contains(id));
+            let is_replaced = self
+                .goal
+                .nodes
+                .iter()
+                .any(|node| node.replaces.contains(id));
             cluster.members.contains_key(id)
                 && !self.takes_out(*id)
                 && (is_replaced || self.options.scope == Scope::All)
@@ -287,7 +291,7 @@ impl Planner<'_> {
             let is_in_the_way = voters.len() + added > VOTERS_MAX
                 || joining
                     .iter()
-                    .any(|it| self.occupant(it.id) == Occupant::Node(id));
+                    .any(|node| self.occupant(node.id) == Occupant::Node(id));
             if !replaced.contains(&id) && (!is_useful || is_in_the_way) {
                 self.remove(id)?;
             }

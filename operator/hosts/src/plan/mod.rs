@@ -106,8 +106,9 @@ impl<'a> Planner<'a> {
     }
 
     fn occupant(&self, id: u64) -> Occupant {
-        self.found(id)
-            .map_or(Occupant::Unknown, |it| it.occupant(&self.goal.cluster, id))
+        self.found(id).map_or(Occupant::Unknown, |found| {
+            found.occupant(&self.goal.cluster, id)
+        })
     }
 
     /// The services whose machines have answered, without the timers and optional ones of others.

@@ -75,7 +75,7 @@ impl<'a> Planner<'a> {
             } else {
                 let changes = self.differences(id, found).with_restart.changes;
                 let remark = Remark::AwaitsRestart(id);
-                if changes.iter().any(|it| it.is_of_exits()) {
+                if changes.iter().any(|change| change.is_of_exits()) {
                     self.plan.misses_files = true;
                     self.plan.left.push(remark);
                 } else {
@@ -124,7 +124,7 @@ impl<'a> Planner<'a> {
 
     pub(super) fn report_health(&mut self) {
         let cluster = &self.facts.cluster;
-        if cluster.leader.is_none() && !self.has_step(|it| *it == Action::Form) {
+        if cluster.leader.is_none() && !self.has_step(|action| *action == Action::Form) {
             self.plan.left.push(Remark::NoLeader(cluster.error.clone()));
         }
 

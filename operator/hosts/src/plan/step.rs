@@ -109,7 +109,7 @@ impl Step {
     }
 
     pub fn changes(&self) -> &[Change] {
-        self.delivery().map_or(&[], |it| &it.changes)
+        self.delivery().map_or(&[], |delivery| &delivery.changes)
     }
 
     const fn delivery(&self) -> Option<&Delivery> {
@@ -214,7 +214,7 @@ impl Serialize for Step {
             "host": self.host,
             "action": action,
             "description": description,
-            "files": self.delivery().map_or(&[][..], |it| &it.files),
+            "files": self.delivery().map_or(&[][..], |delivery| &delivery.files),
             "settings": self.changes(),
         });
         step.serialize(serializer)

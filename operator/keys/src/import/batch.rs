@@ -103,7 +103,7 @@ impl Sender<'_> {
         let terms = self.importer.terms(history, self.accept);
         let rejected = self.importer.rejected_keys(batch, terms).await?.into_iter();
         Ok(rejected
-            .filter_map(|it| Some((it.pubkey?.parse().ok()?, it.message.unwrap_or_default())))
+            .filter_map(|key| Some((key.pubkey?.parse().ok()?, key.message.unwrap_or_default())))
             .collect())
     }
 

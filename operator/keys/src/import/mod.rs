@@ -114,7 +114,7 @@ pub async fn import(
     let offered: Vec<_> = gathered
         .candidates
         .iter()
-        .filter_map(|it| it.public_key)
+        .filter_map(|candidate| candidate.public_key)
         .collect();
 
     let mut report = ImportReport::default();
@@ -340,7 +340,10 @@ async fn send(
         transfer.await
     };
 
-    let mut outcomes: Vec<_> = unsent.into_iter().map(|it| selection.explain(it)).collect();
+    let mut outcomes: Vec<_> = unsent
+        .into_iter()
+        .map(|outcome| selection.explain(outcome))
+        .collect();
     let unsent_keys = outcomes
         .iter()
         .filter(|outcome| outcome.status != SKIPPED)
@@ -379,7 +382,7 @@ fn conclude(
     report.may_have_delivered = sender.importer.may_have_delivered();
     let has_failed_keys = outcomes
         .iter()
-        .any(|it| it.status == "error" && it.pubkey.is_some());
+        .any(|outcome| outcome.status == "error" && outcome.pubkey.is_some());
     for outcome in outcomes {
         report.add(outcome, console);
     }

@@ -37,19 +37,26 @@ impl<'a> Opening<'a> {
         selection: Arc<Selection>,
         console: &'a dyn Console,
     ) -> Self {
-        candidates.sort_by_key(|it| !it.public_key.is_some_and(|key| selection.is_silent(&key)));
+        candidates.sort_by_key(|candidate| {
+            !candidate
+                .public_key
+                .is_some_and(|key| selection.is_silent(&key))
+        });
 
         // A key that its client has disabled is expected to sign elsewhere.
-        let enabled = candidates
-            .iter()
-            .filter(|it| !matches!(it.material, Material::Failed(SourceError::Disabled(_))));
+        let enabled = candidates.iter().filter(|candidate| {
+            !matches!(
+                candidate.material,
+                Material::Failed(SourceError::Disabled(_))
+            )
+        });
         let named = enabled
-            .filter_map(|it| Some((it.public_key?, it.origin.clone())))
+            .filter_map(|candidate| Some((candidate.public_key?, candidate.origin.clone())))
             .filter(|(key, _)| selection.sends(key))
             .collect();
-        let has_unnamed = candidates
-            .iter()
-            .any(|it| it.public_key.is_none() && !matches!(it.material, Material::Failed(_)));
+        let has_unnamed = candidates.iter().any(|candidate| {
+            candidate.public_key.is_none() && !matches!(candidate.material, Material::Failed(_))
+        });
 
         let stays = move |key: &PublicKey| !selection.sends(key);
         Self {

@@ -223,7 +223,7 @@ impl Selection {
     ) -> (Vec<KeyOutcome>, Vec<String>) {
         let found = &outcomes
             .iter()
-            .filter_map(|it| it.pubkey)
+            .filter_map(|outcome| outcome.pubkey)
             .collect::<BTreeSet<_>>();
         let mut errors = BTreeMap::new();
         let mut warnings = Vec::new();
@@ -273,8 +273,8 @@ impl Selection {
 
         let dealt = outcomes
             .iter()
-            .filter(|it| matches!(it.status, "imported" | DUPLICATE));
-        let dealt: BTreeSet<_> = dealt.filter_map(|it| it.pubkey).collect();
+            .filter(|outcome| matches!(outcome.status, "imported" | DUPLICATE));
+        let dealt: BTreeSet<_> = dealt.filter_map(|outcome| outcome.pubkey).collect();
         let strays = self.strays.iter().filter(|(key, _)| !dealt.contains(key));
         warnings.extend(strays.map(|(key, reason)| format!("{key}: {reason}")));
         let errors = errors

@@ -15,7 +15,7 @@ pub(super) async fn warnings(client: &ClusterClient, view: &View) -> Vec<String>
         warnings.push(TWO_OF_THREE.to_owned());
     }
 
-    let listed = view.hosts().iter().filter_map(|it| it.node).collect();
+    let listed = view.hosts().iter().filter_map(|host| host.node).collect();
     warnings.extend(compare_with_voters(client, listed).await);
     warnings
 }

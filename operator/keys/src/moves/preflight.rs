@@ -187,12 +187,12 @@ pub(super) async fn check(
 /// The keys whose holders lack Web3Signer's records, whatever the log has.
 fn unenforced_histories(sides: &Sides, way: Way) -> BTreeSet<PublicKey> {
     let validators = sides.web3signer_records.validators.iter();
-    let histories = validators.filter_map(|it| it.history.as_ref());
+    let histories = validators.filter_map(|validator| validator.history.as_ref());
     let unenforced = histories.filter(|history| {
         let key = sides.view.keys().get(&history.public_key);
-        matches!(way, Way::Over) && key.is_some_and(|it| !it.holders_enforce(history))
+        matches!(way, Way::Over) && key.is_some_and(|key| !key.holders_enforce(history))
     });
-    unenforced.map(|it| it.public_key).collect()
+    unenforced.map(|history| history.public_key).collect()
 }
 
 fn warn_of_other_signers(

@@ -363,7 +363,7 @@ fn an_export_of_new_holders_reaches_the_present() {
         ] {
             assert_eq!(
                 history_without_witnesses(&reports, history, is_logged),
-                expected.map(|it| it.as_import(KEY))
+                expected.map(|floor| floor.as_import(KEY))
             );
         }
         assert_eq!(history_without_witnesses(&reports, &nothing(), false), None);

@@ -55,7 +55,7 @@ fn a_pause_ends_with_the_operators_epoch_unless_the_nodes_refuse_that() {
 fn the_log_raises_the_floor_only_as_far_as_the_operator_has_asked() {
     let last = |kept, epoch, logged: Option<Epoch>| {
         let bounds = Bounds::of_resume(&keeping([kept; 4]), epoch, false, logged.map(end_of));
-        bounds.at_least.map(|it| it.target)
+        bounds.at_least.map(|floor| floor.target)
     };
     assert_eq!(last(None, Some(111), Some(300)), Some(110));
     assert_eq!(last(None, Some(111), Some(90)), Some(90));
@@ -81,15 +81,15 @@ fn neither_the_log_nor_an_earlier_resume_lowers_the_source() {
     };
 
     let mut reports = keeping([None; 4]);
-    assert_eq!(source(&reports, low.map(|it| it.marks)), 89);
+    assert_eq!(source(&reports, low.map(|floor| floor.marks)), 89);
     reports
         .iter_mut()
         .flatten()
-        .for_each(|it| it.record.floor = low);
+        .for_each(|report| report.record.floor = low);
     assert_eq!(source(&reports, Some(end_of(90))), 89);
 
     let spared = at_least(90).without_raise(&reports);
-    assert_eq!(spared.at_least, low.map(|it| it.marks));
+    assert_eq!(spared.at_least, low.map(|floor| floor.marks));
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn the_end_of_another_pause_raises_the_source_even_under_a_later_floor() {
     reports
         .iter_mut()
         .flatten()
-        .for_each(|it| it.record.floor = low);
+        .for_each(|report| report.record.floor = low);
 
     for (epoch, expected) in [(0, 101), (121, 120)] {
         // A member may have ended the pause first, with any floor.

@@ -65,7 +65,7 @@ fn an_export_has_the_holders_records_and_only_the_root_that_was_signed() {
 
         let root = vote.at_max_target.map(|(_, root)| root);
         assert_eq!(block.signing_root, root);
-        root.map(|it| it.0[0])
+        root.map(|root| root.0[0])
     };
 
     assert_eq!(exported([1, 1, 1, 2], signed(1)), Some(1));
@@ -75,7 +75,9 @@ fn an_export_has_the_holders_records_and_only_the_root_that_was_signed() {
 
 #[test]
 fn a_history_is_confirmed_by_a_floor_or_a_watermark_at_two_holders() {
-    let mut reports: Vec<_> = (0..4).map(|it| Some(new_report(holder(it)))).collect();
+    let mut reports: Vec<_> = (0..4)
+        .map(|number| Some(new_report(holder(number))))
+        .collect();
     edit(&mut reports, 0)
         .watermarks
         .merge(&end_of(101).as_import(KEY));
@@ -117,7 +119,9 @@ fn a_failed_return_of_a_deleted_key_does_not_shorten_its_export() {
 
 #[test]
 fn a_raise_of_all_keys_takes_those_that_two_holders_know_and_doubts_those_of_one() {
-    let mut reports: Vec<_> = (0..4).map(|it| Some(new_report(holder(it)))).collect();
+    let mut reports: Vec<_> = (0..4)
+        .map(|number| Some(new_report(holder(number))))
+        .collect();
     reports[2] = None;
     assert_eq!(inclusion(&reports, None), Inclusion::LeftOut);
     assert_eq!(inclusion(&reports, Some(true)), Inclusion::Doubtful(None));
@@ -175,7 +179,9 @@ fn a_key_is_started_if_it_is_whole_or_enough_holders_have_shares() {
 
 #[test]
 fn a_deletion_with_one_witness_is_a_dispute_that_names_it() {
-    let mut reports: Vec<_> = (0..4).map(|it| Some(new_report(holder(it)))).collect();
+    let mut reports: Vec<_> = (0..4)
+        .map(|number| Some(new_report(holder(number))))
+        .collect();
     reports[2] = Some(after(holder(2), &deletion(1)));
     let view = KeyView::new(Listing::Absent, reports);
     assert_eq!(
@@ -189,7 +195,9 @@ fn a_deletion_with_one_witness_is_a_dispute_that_names_it() {
 #[test]
 fn a_record_in_the_future_needs_two_holders_even_without_shares() {
     let history = end_of(5000).as_import(KEY);
-    let mut reports: Vec<_> = (0..4).map(|it| Some(new_report(holder(it)))).collect();
+    let mut reports: Vec<_> = (0..4)
+        .map(|number| Some(new_report(holder(number))))
+        .collect();
     assert!(is_plausible(&reports, &end_of(100).as_import(KEY)));
     for position in 0..2 {
         assert!(!is_plausible(&reports, &history));
@@ -200,7 +208,9 @@ fn a_record_in_the_future_needs_two_holders_even_without_shares() {
 
 #[test]
 fn only_the_holders_or_the_operator_vouch_for_a_listing() {
-    let new: Vec<_> = (0..4).map(|it| Some(new_report(holder(it)))).collect();
+    let new: Vec<_> = (0..4)
+        .map(|number| Some(new_report(holder(number))))
+        .collect();
     assert!(doubts_listing(&new, false));
     assert!(!doubts_listing(&new, true));
     assert!(!doubts_listing(&dealt(4), false));

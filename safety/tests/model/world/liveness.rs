@@ -56,7 +56,8 @@ impl World {
                 source_and_target: vote,
                 signed_source: log.signed_source(self.true_ms),
             });
-            let end = (log.floor()).and_then(|it| floor_end(it, blocked, clock(), self.true_ms));
+            let end =
+                (log.floor()).and_then(|floor| floor_end(floor, blocked, clock(), self.true_ms));
             if log.is_deleted {
                 self.commit(scenario, leader, group, Command::Import);
             }

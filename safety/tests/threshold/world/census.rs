@@ -81,7 +81,7 @@ impl World {
 
     /// Once a deletion has begun, an honest holder may have seconded the liar.
     fn may_be_told(&self, scenario: &Scenario, list: Group, host: usize) -> bool {
-        let position = members(list).take_while(|it| *it != host).count();
+        let position = members(list).take_while(|member| *member != host).count();
         let is_passed_on = |mut reports: Vec<Option<Report>>| {
             if scenario.drops(Rule::DeletionNeedsWitnesses) {
                 reports.push(reports[LIAR].clone());
@@ -147,7 +147,7 @@ impl World {
                 || scenario.drops(Rule::RepairNeedsWitnesses);
             custodies(&reports)
                 .iter()
-                .any(|it| it.may_repair(trusts_log))
+                .any(|custody| custody.may_repair(trusts_log))
         })
     }
 
@@ -213,7 +213,7 @@ fn looks_absent(scenario: &Scenario, mut reports: Vec<Option<Report>>) -> bool {
     let deletions = reports
         .iter()
         .flatten()
-        .filter_map(|it| it.record.deleted_at_ms());
+        .filter_map(|report| report.record.deleted_at_ms());
     let believes_two = scenario.drops(Rule::ListingCountsDeletions) && deletions.count() >= 2;
     if believes_two || scenario.drops(Rule::ListingAsksHolders) {
         for report in reports.iter_mut().flatten() {

@@ -64,7 +64,7 @@ impl Command {
             reports
                 .iter_mut()
                 .flatten()
-                .for_each(|it| it.record.sets.clear());
+                .for_each(|report| report.record.sets.clear());
         }
         scenario.drops(Rule::HistoryReachesHolders)
             || is_history_enforced(&reports, &self.history.as_import(KEY))
@@ -111,7 +111,11 @@ impl Command {
 impl World {
     pub(super) fn command_actions(&self, scenario: &Scenario, actions: &mut Vec<Action>) {
         let next = self.commands.len();
-        if let Some(plan) = scenario.plans.get(next).filter(|it| it.kind != Kind::List) {
+        if let Some(plan) = scenario
+            .plans
+            .get(next)
+            .filter(|plan| plan.kind != Kind::List)
+        {
             let about_id = scenario.is_dealt_under_any_id || plan.kind == Kind::Delete;
             let about_time = scenario.lies_about_time && plan.is_atomic;
             let action = if plan.is_atomic {
@@ -260,7 +264,7 @@ impl World {
         let mut reports = self.inspect(scenario, command.list, lie);
         let ids: Option<Vec<_>> = reports
             .iter()
-            .map(|it| Some(it.as_ref()?.holder.id))
+            .map(|report| Some(report.as_ref()?.holder.id))
             .collect();
         command.order.next = Some(HolderSet::try_from(ids.ok_or(Refusal::NoSet)?).unwrap());
 

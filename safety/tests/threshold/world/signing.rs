@@ -55,7 +55,8 @@ impl World {
 
         let [first, _] = &self.messages;
         let has_begun = first.is_signed || !first.partials.is_empty();
-        for message in (0..=usize::from(has_begun)).filter(|it| !self.messages[*it].is_signed) {
+        for message in (0..=usize::from(has_begun)).filter(|index| !self.messages[*index].is_signed)
+        {
             actions.extend(groups.iter().map(|&group| Action::Sign { message, group }));
             if self.other.is_running {
                 actions.push(Action::SignElsewhere { message });

@@ -455,9 +455,15 @@ impl Intrusion {
             .await
             .unwrap()
             .data;
-        let targets = logged
-            .iter()
-            .map(|it| it.marks.target_epoch.as_ref().unwrap().parse().unwrap());
+        let targets = logged.iter().map(|watermarks| {
+            watermarks
+                .marks
+                .target_epoch
+                .as_ref()
+                .unwrap()
+                .parse()
+                .unwrap()
+        });
         let highest: Epoch = targets.max().unwrap();
         until("the log's floor passes", async || cluster.epoch() > highest).await;
 

@@ -100,7 +100,7 @@ impl Cast {
     pub async fn set_up(lab: &mut Lab, roles: &[Role]) -> Self {
         let numbers = (lab.used_keys.len()..).take(roles.len() + 1);
         let mut secrets: Vec<_> = numbers
-            .map(|it| interop_secret(it.try_into().unwrap()))
+            .map(|number| interop_secret(number.try_into().unwrap()))
             .collect();
         // Sorted lists then have the roles in the same order in every trial.
         secrets.sort_by_cached_key(SecretKey::public_key);
@@ -124,7 +124,7 @@ impl Cast {
         let dealt = roles.iter().copied().zip(&secrets);
         cast.deal(lab, dealt.filter(|(role, _)| role.was_dealt()))
             .await;
-        let deleted = cast.select(|it| matches!(it, Role::Deleted | Role::Relisted));
+        let deleted = cast.select(|role| matches!(role, Role::Deleted | Role::Relisted));
         stop(lab, |_| deleted.clone(), None).await;
         cast.write_log(lab).await;
 
@@ -168,7 +168,12 @@ impl Cast {
             rewrap: true,
         };
         let holders = join_all(PLACES.map(|place| lab.order(place, &inspect))).await;
-        let set = HolderSet::try_from(holders.iter().map(|it| it.holder.id).collect::<Vec<_>>());
+        let set = HolderSet::try_from(
+            holders
+                .iter()
+                .map(|answer| answer.holder.id)
+                .collect::<Vec<_>>(),
+        );
         let is_due = |role: Role, place| role.was_dealt() && (role, place) != (Role::Short, 4);
         let keys_at = |place| self.select(|role| is_due(role, place));
         let stop = stop(lab, keys_at, Some(set.unwrap())).await;
@@ -213,8 +218,12 @@ impl Cast {
         let history: Value = self.history(lab, &signed, OWN).parse().unwrap();
         post(&lab.node(2), path::HISTORY_IMPORT, &history).await;
 
-        let deleted = self
-            .select(|it| matches!(it, Role::Deleted | Role::DeletedInLog | Role::RelistedInLog));
+        let deleted = self.select(|role| {
+            matches!(
+                role,
+                Role::Deleted | Role::DeletedInLog | Role::RelistedInLog
+            )
+        });
         lab.front.write_to_log(&deleted, false).await;
         if let Some(key) = self.keys.get(&Role::RelistedInLog) {
             lab.front.write_to_log(&[*key], true).await;

@@ -109,7 +109,7 @@ impl Change {
 impl Edit {
     fn apply(&self, value: &mut Value) {
         let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
-        if let Some(number) = number.and_then(|it| self.of_number(it)) {
+        if let Some(number) = number.and_then(|number| self.of_number(number)) {
             *value = if value.is_string() {
                 json!(number.to_string())
             } else {
@@ -163,8 +163,10 @@ impl Entries {
 impl Words {
     pub fn learn(&mut self, exchange: &Exchange) {
         walk(&mut exchange.answer.clone(), "", &mut |path, value| {
-            let is_word =
-                |text: &&str| text.chars().all(|it| it.is_ascii_alphabetic() || it == '_');
+            let is_word = |text: &&str| {
+                text.chars()
+                    .all(|letter| letter.is_ascii_alphabetic() || letter == '_')
+            };
             if let Some(word) = value.as_str().filter(is_word) {
                 self.0
                     .entry(field_of(path).to_owned())
@@ -183,7 +185,7 @@ fn liken(
 ) {
     let present = position(list, model, named).map(|index| &list[index]);
     let Some(mut entry) = present.or(earlier).cloned() else {
-        return list.retain(|it| key_of(it) != Some(key));
+        return list.retain(|entry| key_of(entry) != Some(key));
     };
 
     replace(&mut entry, &[(json!(model).to_string(), json!(key))].into());
@@ -196,14 +198,20 @@ fn liken(
 
 /// Where a list speaks of a key: by its name, or else in the order of the request.
 fn position(list: &[Value], key: &str, named: &[String]) -> Option<usize> {
-    if list.len() == named.len() && list.iter().all(|it| it.is_object() && key_of(it).is_none()) {
-        return named.iter().position(|it| it == key);
+    if list.len() == named.len()
+        && list
+            .iter()
+            .all(|entry| entry.is_object() && key_of(entry).is_none())
+    {
+        return named.iter().position(|named| named == key);
     }
-    list.iter().position(|it| key_of(it) == Some(key))
+    list.iter().position(|entry| key_of(entry) == Some(key))
 }
 
 fn field_of(path: &str) -> &str {
-    path.rsplit('/').find(|it| *it != EACH).unwrap_or_default()
+    path.rsplit('/')
+        .find(|segment| *segment != EACH)
+        .unwrap_or_default()
 }
 
 fn walk(value: &mut Value, path: &str, visit: &mut impl FnMut(&str, &mut Value)) {

@@ -46,13 +46,17 @@ impl Choice {
         let name = format!("{}:", scene.name);
         self.prefixes
             .iter()
-            .any(|it| it.starts_with(&name) || name.starts_with(it))
+            .any(|prefix| prefix.starts_with(&name) || name.starts_with(prefix))
     }
 
     /// Goes by the names of the lies, so that one more call in a run leaves the others' lot alone.
     pub fn among(&self, scene: &Scene, mut lies: Vec<Lie>) -> Vec<Lie> {
         let name = |lie: &Lie| format!("{}: {lie}", scene.name);
-        lies.retain(|lie| self.prefixes.iter().any(|it| name(lie).starts_with(it)));
+        lies.retain(|lie| {
+            self.prefixes
+                .iter()
+                .any(|prefix| name(lie).starts_with(prefix))
+        });
 
         let count = match self.amount {
             Amount::Piece(piece, pieces) => {
@@ -75,7 +79,10 @@ impl Choice {
             .into_iter()
             .map(|lie| {
                 let family = family(&lie);
-                let turn = *turns.entry(family).and_modify(|it| *it += 1).or_insert(0);
+                let turn = *turns
+                    .entry(family)
+                    .and_modify(|count| *count += 1)
+                    .or_insert(0);
                 (
                     (turn, hash(self.seed, &format!("{} {family}", scene.name))),
                     lie,

@@ -104,9 +104,9 @@ pub fn with_roles(text: &str, cast: &Cast) -> String {
 /// The key that an entry of a list begins with, or has in a field.
 pub fn key_of(entry: &Value) -> Option<&str> {
     fn as_key(value: &Value) -> Option<&str> {
-        value
-            .as_str()
-            .filter(|it| it.starts_with('{') || (it.starts_with("0x") && it.len() == KEY_LENGTH))
+        value.as_str().filter(|text| {
+            text.starts_with('{') || (text.starts_with("0x") && text.len() == KEY_LENGTH)
+        })
     }
     if let Some(first) = entry.get(0) {
         return key_of(first);
@@ -139,7 +139,7 @@ fn used_fields(value: &Value, depth: usize) -> String {
     let fields = value.as_object().into_iter().flatten();
     let used = fields.filter(|(_, value)| depth > 0 && !unused.contains(value));
     let names: Vec<_> = used
-        .map(|(name, it)| format!("{name}{}", used_fields(it, depth - 1)))
+        .map(|(name, field)| format!("{name}{}", used_fields(field, depth - 1)))
         .collect();
     if names.is_empty() {
         return String::new();
@@ -149,8 +149,8 @@ fn used_fields(value: &Value, depth: usize) -> String {
 
 fn unfold(text: &str, cast: &Cast) -> Value {
     fn open(value: &mut Value) {
-        let text = value.as_str().filter(|it| it.starts_with(['{', '[']));
-        if let Some(inner) = text.and_then(|it| it.parse::<Value>().ok()) {
+        let text = value.as_str().filter(|text| text.starts_with(['{', '[']));
+        if let Some(inner) = text.and_then(|text| text.parse::<Value>().ok()) {
             *value = json!({INNER: inner});
         }
         children_mut(value).into_iter().for_each(open);

@@ -31,7 +31,7 @@ impl Lab {
             .as_array()
             .unwrap()
             .iter()
-            .any(|it| it["id"] == id)
+            .any(|node| node["id"] == id)
     }
 
     /// Takes those of these steps that are left, until one fails.
@@ -47,7 +47,8 @@ impl Lab {
         }
 
         let mut said = Said::default();
-        for line in printed_commands(steps).filter(|it| !has_joined || it.starts_with("keys ")) {
+        for line in printed_commands(steps).filter(|line| !has_joined || line.starts_with("keys "))
+        {
             if line.starts_with("run ") {
                 self.start(&node);
                 continue;
@@ -82,9 +83,9 @@ impl Lab {
     pub fn restore(&mut self, line: &str) -> Said {
         loop {
             let said = self.run(line);
-            let starts = printed_commands(&said.text).filter(|it| it.starts_with("run "));
-            let nodes = starts.map(|it| it.split('/').nth(1).unwrap().to_owned());
-            let nodes: Vec<_> = nodes.filter(|it| !self.running.contains(it)).collect();
+            let starts = printed_commands(&said.text).filter(|line| line.starts_with("run "));
+            let nodes = starts.map(|line| line.split('/').nth(1).unwrap().to_owned());
+            let nodes: Vec<_> = nodes.filter(|node| !self.running.contains(node)).collect();
             if nodes.is_empty() {
                 return said;
             }

@@ -62,15 +62,17 @@ impl Judge<'_> {
             )?;
         }
 
-        let signs_twice =
-            |it: &Truth| it.can_sign(role) && it.has(role, Fact::Web3SignerSigns(Probe::Anything));
+        let signs_twice = |truth: &Truth| {
+            truth.can_sign(role) && truth.has(role, Fact::Web3SignerSigns(Probe::Anything))
+        };
         require(
             signs_twice(before) || !signs_twice(after),
             "has two signers",
         )?;
 
         let new = after.facts.difference(&before.facts);
-        let new = new.filter(|it| it.0 == role && !self.honest.unwrap_or(after).facts.contains(it));
+        let new =
+            new.filter(|fact| fact.0 == role && !self.honest.unwrap_or(after).facts.contains(fact));
         let new: Vec<_> = new.map(|(_, fact)| fact).collect();
         require(
             new.is_empty(),
@@ -101,7 +103,7 @@ impl Judge<'_> {
         }
         if role.has_signed() {
             let signs_there =
-                Probe::rivals(OWN).map(|it| after.has(role, Fact::Web3SignerSigns(it)));
+                Probe::rivals(OWN).map(|probe| after.has(role, Fact::Web3SignerSigns(probe)));
             require(
                 self.refuses(role, OWN) && !signs_there.contains(&true),
                 "signs a rival of its own",
@@ -172,7 +174,7 @@ impl Judge<'_> {
         )?;
 
         let mut next_signer = History::default();
-        let is_own = |it: &HistoryImport| it.public_key == cast.keys[&role];
+        let is_own = |history: &HistoryImport| history.public_key == cast.keys[&role];
         if let Some(history) = file.reduce().into_iter().find(is_own) {
             next_signer.merge(&history);
         }
@@ -183,7 +185,7 @@ impl Judge<'_> {
         let rivals = Probe::rivals(if role.has_signed() { OWN } else { 0 });
         let signs_twice = rivals
             .iter()
-            .any(|it| allows(next_signer, &it.duty(lab, cast)));
+            .any(|probe| allows(next_signer, &probe.duty(lab, cast)));
         require(!signs_twice, "has a history that is too short")?;
         require(
             !silences(lab, cast, next_signer),
@@ -199,15 +201,15 @@ impl Judge<'_> {
         )?;
 
         let own = self.cast.marks(self.lab, OWN);
-        let own = [own.slot, own.source, own.target].map(|it| role.has_signed().then_some(it));
-        let shown =
-            ["slot", "source_epoch", "target_epoch"].map(|it| row[it].as_str()?.parse().ok());
+        let own = [own.slot, own.source, own.target].map(|mark| role.has_signed().then_some(mark));
+        let shown = ["slot", "source_epoch", "target_epoch"]
+            .map(|column| row[column].as_str()?.parse().ok());
         require(shown == own, "is shown with wrong watermarks")
     }
 
     fn refuses(&self, role: Role, epochs: Epoch) -> bool {
-        let rivals = Probe::rivals(epochs).map(|it| it.duty(self.lab, self.cast));
-        !rivals.iter().any(|it| self.after.would_sign(role, it))
+        let rivals = Probe::rivals(epochs).map(|probe| probe.duty(self.lab, self.cast));
+        !rivals.iter().any(|duty| self.after.would_sign(role, duty))
     }
 
     fn is_complete(&self, role: Role) -> bool {
@@ -220,7 +222,8 @@ impl Judge<'_> {
     fn row(&self, role: Role) -> &Value {
         let key = self.cast.keys[&role].to_string();
         let mut rows = self.said.json["data"].as_array().into_iter().flatten();
-        rows.find(|it| it["pubkey"] == key).unwrap_or(&Value::Null)
+        rows.find(|row| row["pubkey"] == key)
+            .unwrap_or(&Value::Null)
     }
 
     fn status(&self, role: Role) -> &str {

@@ -201,7 +201,8 @@ impl Lab {
             .output()
             .unwrap();
         let json: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        let [mut out, err] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+        let [mut out, err] =
+            [&output.stdout, &output.stderr].map(|stream| String::from_utf8_lossy(stream));
         if !json.is_null() {
             out = format!("{json}\n").into();
         }

@@ -60,7 +60,9 @@ impl Recording {
     pub fn new(exchanges: Vec<Exchange>, cast: &Cast) -> Self {
         let keys: Vec<_> = cast.keys.keys().copied().map(placeholder).collect();
         let mut entries = Entries::default();
-        exchanges.iter().for_each(|it| entries.learn(it, &keys));
+        exchanges
+            .iter()
+            .for_each(|exchange| entries.learn(exchange, &keys));
         Self {
             exchanges,
             entries,
@@ -70,11 +72,16 @@ impl Recording {
 
     /// Every change to each answer that it alters, to all of that kind, and to all at once.
     pub fn lies(&self, words: &mut Words) -> Vec<Lie> {
-        self.exchanges.iter().for_each(|it| words.learn(it));
+        self.exchanges
+            .iter()
+            .for_each(|exchange| words.learn(exchange));
         let mut altered: BTreeMap<Change, BTreeMap<&String, Vec<usize>>> = BTreeMap::new();
         for (index, exchange) in self.exchanges.iter().enumerate() {
             let earlier = &self.exchanges[..index];
-            let number = earlier.iter().filter(|it| it.kind == exchange.kind).count();
+            let number = earlier
+                .iter()
+                .filter(|other| other.kind == exchange.kind)
+                .count();
             for change in self.changes_of(exchange, earlier, words) {
                 let kinds = altered.entry(change).or_default();
                 kinds.entry(&exchange.kind).or_default().push(number);
@@ -88,7 +95,7 @@ impl Recording {
             for (kind, numbers) in &kinds {
                 scopes.extend((kinds.len() > 1).then(|| Scope::Kind(kind.to_string())));
                 let single = numbers.iter().filter(|_| numbers.len() > 1);
-                scopes.extend(single.map(|it| Scope::Call(kind.to_string(), *it)));
+                scopes.extend(single.map(|number| Scope::Call(kind.to_string(), *number)));
             }
             lies.extend(scopes.into_iter().map(|scope| Lie {
                 scope,
@@ -110,7 +117,7 @@ impl Recording {
             changes.extend(
                 self.keys
                     .iter()
-                    .map(|it| Change::Likened(key.clone(), it.clone())),
+                    .map(|other| Change::Likened(key.clone(), other.clone())),
             );
         }
         changes.retain(|change| {
@@ -120,7 +127,7 @@ impl Recording {
         });
 
         let is_outdated =
-            previous(earlier, exchange).is_some_and(|it| it.answer != exchange.answer);
+            previous(earlier, exchange).is_some_and(|other| other.answer != exchange.answer);
         changes.extend(is_outdated.then_some(Change::Outdated));
         changes.extend((!exchange.request.is_null()).then_some(Change::Feigned));
         changes.extend([500, 503].map(Change::Lost));
@@ -162,18 +169,18 @@ impl Liar {
         let exchange = Exchange::begin(call, &self.cast);
         let number = *counts
             .entry(exchange.kind.clone())
-            .and_modify(|it| *it += 1)
+            .and_modify(|count| *count += 1)
             .or_default();
         let recorded: Vec<_> = self
             .honest
             .exchanges
             .iter()
-            .filter(|it| it.kind == exchange.kind)
+            .filter(|other| other.kind == exchange.kind)
             .collect();
         let lie = self.lie.as_ref().filter(|lie| {
             lie.scope.covers(&exchange.kind, number) && number < recorded.len() + REPEATS_MAX
         });
-        let change = lie.map(|it| it.change.clone());
+        let change = lie.map(|lie| lie.change.clone());
 
         if let Some(Change::Refused(status)) = change {
             return Handling::Answer(Some(error(StatusCode::from_u16(status).unwrap())));
@@ -192,7 +199,7 @@ impl Liar {
             let mut exchanges = self.exchanges.lock().unwrap();
             let outdated =
                 previous(&exchanges, &exchange).filter(|_| change == Some(Change::Outdated));
-            let outdated = outdated.map(|it| it.response(&self.cast));
+            let outdated = outdated.map(|exchange| exchange.response(&self.cast));
             exchanges.push(exchange.clone());
 
             Some(match change {
@@ -208,5 +215,5 @@ impl Liar {
 }
 
 fn previous<'a>(earlier: &'a [Exchange], exchange: &Exchange) -> Option<&'a Exchange> {
-    earlier.iter().rfind(|it| it.route == exchange.route)
+    earlier.iter().rfind(|other| other.route == exchange.route)
 }

@@ -51,7 +51,7 @@ async fn no_command_believes_one_host() {
     let mut words = Words::default();
     let mut tried = 0;
 
-    for scene in SCENES.iter().filter(|it| choice.includes(it)) {
+    for scene in SCENES.iter().filter(|scene| choice.includes(scene)) {
         let began = Instant::now();
         run.prepare(scene).await;
         let lies = run.reference.as_ref().unwrap().recording.lies(&mut words);
@@ -113,7 +113,7 @@ impl Run {
         if self
             .trial
             .as_ref()
-            .is_none_or(|it| it.scene.name != scene.name)
+            .is_none_or(|trial| trial.scene.name != scene.name)
         {
             let reference = self.play(scene, None).await;
             self.reference = Some(reference.expect("the honest run has broken the cluster"));
@@ -124,7 +124,7 @@ impl Run {
         let lab = self.lab.as_mut().unwrap();
         if let Some(old) = self
             .trial
-            .take_if(|it| it.scene.name != scene.name || !it.is_fresh(lab))
+            .take_if(|trial| trial.scene.name != scene.name || !trial.is_fresh(lab))
         {
             old.clear(lab).await;
         }

@@ -51,7 +51,7 @@ pub struct Outcome {
 impl Trial {
     pub async fn set_up(lab: &mut Lab, scene: &'static Scene) -> Self {
         let cast = Cast::set_up(lab, scene.roles).await;
-        let newer = cast.select(|it| scene.newer.contains(&it));
+        let newer = cast.select(|role| scene.newer.contains(&role));
         lab.cluster
             .site
             .write("newer.json", &cast.history(lab, &newer, NEWER));
@@ -98,7 +98,7 @@ impl Trial {
     pub async fn play(&mut self, lab: &mut Lab, lie: Option<(&Lie, &Reference)>) -> Outcome {
         let (lie, reference) = lie.unzip();
         let recording = reference
-            .map(|it| Arc::clone(&it.recording))
+            .map(|reference| Arc::clone(&reference.recording))
             .unwrap_or_default();
         let records = self.logged_records(lab).await;
         let liar = Liar::take_over(&lab.front, lie, &recording, &self.cast);
@@ -120,7 +120,7 @@ impl Trial {
                 .push("the exit code is wrong without a lie".to_owned());
         }
 
-        let honest = reference.map(|it| &it.truth);
+        let honest = reference.map(|reference| &reference.truth);
         let after = self
             .judge(lab, &said, &self.before, honest, &mut outcome)
             .await;
@@ -129,9 +129,9 @@ impl Trial {
             || after.as_ref() != Some(&self.before)
             || records != self.logged_records(lab).await;
 
-        let is_usual = after
-            .as_ref()
-            .is_some_and(|it| it.is_like(&self.before) || it.is_like(honest.unwrap_or(it)));
+        let is_usual = after.as_ref().is_some_and(|truth| {
+            truth.is_like(&self.before) || truth.is_like(honest.unwrap_or(truth))
+        });
         if !is_usual || (self.scene.changes_hosts() && !said.is_success()) {
             let left = after.as_ref().unwrap_or(&self.before);
             self.recover(lab, &said, left, honest, &mut outcome).await;
@@ -148,8 +148,8 @@ impl Trial {
     pub async fn clear(self, lab: &Lab) {
         let facts = Truth::ask(lab, &self.cast).await;
         self.cast
-            .remove(lab, |it| {
-                facts.has(it, Fact::Imported) || facts.has(it, Fact::Logged)
+            .remove(lab, |role| {
+                facts.has(role, Fact::Imported) || facts.has(role, Fact::Logged)
             })
             .await;
         if self.scene.claims.contains(&Claim::HighWatermark) {

@@ -114,13 +114,15 @@ impl Truth {
         let enabled = lab
             .web3signer
             .as_ref()
-            .map(|it| it.enabled())
+            .map(|signer| signer.enabled())
             .unwrap_or_default();
         for (role, key) in &cast.keys {
             let mut facts = truth.facts_of(lab, cast, *role, enabled.get(key));
             facts.extend(logged.contains_key(key).then_some(Fact::Logged));
             facts.extend((logged.get(key) == Some(&false)).then_some(Fact::Whole));
-            truth.facts.extend(facts.into_iter().map(|it| (*role, it)));
+            truth
+                .facts
+                .extend(facts.into_iter().map(|fact| (*role, fact)));
         }
         truth
     }
@@ -139,10 +141,10 @@ impl Truth {
             report.record.check_bounds(holder, duty).is_ok() && allows(report.watermarks, duty)
         });
         let shares: Vec<_> = willing
-            .filter_map(|(holder, it)| it.record.share_of(holder.id))
+            .filter_map(|(holder, report)| report.record.share_of(holder.id))
             .collect();
         shares.iter().any(|share| {
-            let alike = shares.iter().filter(|it| it.dealing == share.dealing);
+            let alike = shares.iter().filter(|other| other.dealing == share.dealing);
             alike.count() + 1 >= threshold(share.holders.into())
         })
     }
@@ -151,17 +153,21 @@ impl Truth {
     pub fn dealing(&self, role: Role) -> Option<OrderId> {
         let shares = self
             .honest(role)
-            .map(|(holder, it)| it.record.share_of(holder.id));
-        let dealings = shares.map(|it| Some(it?.dealing));
+            .map(|(holder, report)| report.record.share_of(holder.id));
+        let dealings = shares.map(|share| Some(share?.dealing));
         dealings.reduce(|one, other| one.filter(|_| one == other))?
     }
 
     /// Whether a repair would find the same work to do.
     pub fn is_like(&self, other: &Self) -> bool {
         let shares = |truth: &Self| {
-            let records = truth.reports.values().flatten().map(|(_, it)| &it.record);
+            let records = truth
+                .reports
+                .values()
+                .flatten()
+                .map(|(_, report)| &report.record);
             records
-                .map(|it| (it.share.is_some(), it.sets.len()))
+                .map(|record| (record.share.is_some(), record.sets.len()))
                 .collect::<Vec<_>>()
         };
         self.facts == other.facts && shares(self) == shares(other)
@@ -191,7 +197,7 @@ impl Truth {
             );
             facts.extend(
                 web3signer
-                    .filter(|it| allows(*it, &duty))
+                    .filter(|history| allows(*history, &duty))
                     .map(|_| Fact::Web3SignerSigns(probe)),
             );
         }
@@ -201,11 +207,11 @@ impl Truth {
         }
         let mut records = self
             .honest(role)
-            .map(|(_, it)| it.watermarks)
+            .map(|(_, report)| report.watermarks)
             .chain(web3signer);
         facts.extend(
             records
-                .any(|it| silences(lab, cast, it))
+                .any(|history| silences(lab, cast, history))
                 .then_some(Fact::Silenced),
         );
         facts
@@ -219,7 +225,7 @@ pub fn allows(mut history: History, duty: &AgreedDuty) -> bool {
 pub fn silences(lab: &Lab, cast: &Cast, history: History) -> bool {
     Probe::rivals(FREE)
         .iter()
-        .any(|it| !allows(history, &it.duty(lab, cast)))
+        .any(|probe| !allows(history, &probe.duty(lab, cast)))
 }
 
 /// Each key with whether it is shared. Waits until the nodes agree, since the leader is among them.

@@ -73,7 +73,7 @@ impl Web3Signer {
     pub fn enabled(&self) -> BTreeMap<PublicKey, Floor> {
         let parse = |row: &str| {
             let cells: Vec<_> = row.split(',').collect();
-            let [slot, source, target] = [1, 2, 3].map(|it| cells[it].parse().unwrap());
+            let [slot, source, target] = [1, 2, 3].map(|column| cells[column].parse().unwrap());
             (
                 cells[0].parse().unwrap(),
                 Floor {

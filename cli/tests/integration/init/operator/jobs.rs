@@ -212,7 +212,7 @@ impl Operator {
             .lines()
             .find_map(|line| line.strip_prefix(&key.to_string()));
         let Some(status @ ("deleted" | "not_active" | "not_found")) =
-            row.and_then(|it| it.split_whitespace().next())
+            row.and_then(|row| row.split_whitespace().next())
         else {
             return;
         };

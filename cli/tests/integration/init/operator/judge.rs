@@ -51,7 +51,7 @@ impl Judge {
             .by_cluster
             .clone()
             .into_iter()
-            .filter(|(it, _)| *it == key)
+            .filter(|(named, _)| *named == key)
         {
             self.vote_elsewhere(key, target);
         }
@@ -70,7 +70,10 @@ impl Judge {
     pub async fn try_to_slash(&mut self, cluster: &Cluster, front: &Front, keys: &[PublicKey]) {
         for key in keys.iter().copied() {
             if !self.elsewhere.contains(&key) {
-                let last = self.by_second_signer.iter().rfind(|(it, _)| *it == key);
+                let last = self
+                    .by_second_signer
+                    .iter()
+                    .rfind(|(named, _)| *named == key);
                 for target in last
                     .map(|(_, target)| *target)
                     .into_iter()
@@ -136,7 +139,7 @@ async fn can_sign(cluster: &Cluster, place: u16, front: &Front, public_key: Publ
         let reports = reports_of(&cluster.site, public_key).await;
         if reports
             .iter()
-            .filter(|it| it.record.share.is_some())
+            .filter(|report| report.record.share.is_some())
             .count()
             < 3
         {

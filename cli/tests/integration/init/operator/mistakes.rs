@@ -135,7 +135,7 @@ impl Blackout {
         let named = said
             .text
             .lines()
-            .filter_map(|it| it.split_once("add --switched-off "));
+            .filter_map(|line| line.split_once("add --switched-off "));
         self.named.extend(named.map(|(_, host)| host.to_owned()));
         for command in printed_commands(&said.text).filter(|_| said.code == Some(3)) {
             let node = command.split('/').nth(1).unwrap();
@@ -176,11 +176,11 @@ impl Blackout {
                 self.switch_on();
                 self.dark
                     .iter()
-                    .for_each(|it| self.until_runs(&process_name(it)));
+                    .for_each(|dark| self.until_runs(&process_name(dark)));
                 assert_says(&self.restore("").await.text, &["is not switched off"]);
                 self.dark
                     .iter()
-                    .for_each(|it| self.operator.cluster.kill(&process_name(it)));
+                    .for_each(|dark| self.operator.cluster.kill(&process_name(dark)));
             }
         }
 
@@ -236,7 +236,7 @@ impl Blackout {
                 .await;
             self.dark
                 .iter()
-                .all(|it| cluster.site.has_ended(&process_name(it)))
+                .all(|dark| cluster.site.has_ended(&process_name(dark)))
         })
         .await;
     }

@@ -82,7 +82,7 @@ async fn one_node_alone_does_not_name_the_chain_of_a_history() {
     let root = operator.cluster.chain.network().genesis_validators_root();
     operator.front.meddle(move |_| {
         Handling::Forward(Box::new(move |mut answer| {
-            let [own, other] = [root.unwrap(), Root([0; 32])].map(|it| it.to_string());
+            let [own, other] = [root.unwrap(), Root([0; 32])].map(|root| root.to_string());
             answer.body = String::from_utf8_lossy(&answer.body)
                 .replace(&own, &other)
                 .into();
@@ -245,7 +245,7 @@ impl Operator {
 
     async fn forge(&self, lie: Lie) {
         let keys = match lie {
-            Lie::Hides => self.here.first().copied().collect::<Vec<_>>(),
+            Lie::Hides => self.here.first().copied().into_iter().collect::<Vec<_>>(),
             Lie::Invents => self.judge.elsewhere.clone().into_iter().collect::<Vec<_>>(),
             Lie::Relists => self.deleted.clone().into_iter().collect::<Vec<_>>(),
         };

@@ -147,7 +147,7 @@ impl Cluster {
         let threads = std::fs::read_dir(format!("/proc/{node}/task")).unwrap();
         let children = threads
             .flatten()
-            .flat_map(|it| std::fs::read_to_string(it.path().join("children")));
+            .flat_map(|entry| std::fs::read_to_string(entry.path().join("children")));
         [
             node,
             children

@@ -25,7 +25,7 @@ fn listed(site: &Site, folder: &str) -> String {
         serde_json::from_str(&site.read(&format!("{folder}/holders.json"))).unwrap();
     list.holders
         .into_iter()
-        .map(|it| it.name.replace("-api", ""))
+        .map(|holder| holder.name.replace("-api", ""))
         .collect::<Vec<_>>()
         .join(" ")
 }
@@ -98,7 +98,10 @@ fn marks_lists_and_names_follow_every_change() {
 
     for flags in ["--add-ca admins", "--switch-ca admins", "--new-key second"] {
         site.ends(0, &format!("init renew --dir cluster {flags}"));
-        assert!(folders.iter().all(|it| is_marked(&site, it)), "{flags}");
+        assert!(
+            folders.iter().all(|folder| is_marked(&site, folder)),
+            "{flags}"
+        );
     }
     assert!(!is_marked(&site, "clients/validator"));
 

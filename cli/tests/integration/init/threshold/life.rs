@@ -8,7 +8,7 @@ use consigner_directory::plan::{Node, Plan};
 pub fn printed_commands(steps: &str) -> impl Iterator<Item = String> {
     let commands = steps
         .lines()
-        .filter_map(|it| it.strip_prefix("  consigner "));
+        .filter_map(|line| line.strip_prefix("  consigner "));
     commands.map(|line| {
         line.replace(
             "--from validator_keys --password-file password.txt",

@@ -91,7 +91,9 @@ async fn a_take_over_splits_the_keys_and_a_hand_back_stops_their_holders() {
     assert_eq!(signed, (ours + 1).to_string());
 
     assert_says(&site.ends(0, &take_over), &["1 moved"]);
-    let dealings = reports().await.map(|it| it.record.share.unwrap().dealing);
+    let dealings = reports()
+        .await
+        .map(|report| report.record.share.unwrap().dealing);
     assert_eq!(dealings, [dealings[0]; 3]);
 
     // The key leaves for a third signer, and one member lists it again.

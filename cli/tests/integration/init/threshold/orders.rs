@@ -206,7 +206,7 @@ pub async fn the_log_does_not_excuse_a_raise_into_the_far_future(cluster: &Clust
         let reports = holders.inspect(&[stranger], false).await.reports(0);
         reports
             .into_iter()
-            .map(|it| Some(it?.watermarks.block?.max_slot))
+            .map(|report| Some(report?.watermarks.block?.max_slot))
             .collect::<Vec<_>>()
     };
     let raise =
@@ -242,9 +242,9 @@ pub async fn only_named_administrators_give_orders(cluster: &Cluster) {
         ("clients", "admin", Some(THRESHOLD_MARK), 403),
     ] {
         let [ca_cert, ca_key] =
-            ["pem", "key"].map(|it| site.path(&format!("cluster/ca/{ca}.{it}")));
+            ["pem", "key"].map(|extension| site.path(&format!("cluster/ca/{ca}.{extension}")));
         let subject = Subject {
-            uris: mark.map(str::to_owned).collect::<Vec<_>>(),
+            uris: mark.map(str::to_owned).into_iter().collect::<Vec<_>>(),
             ..Subject::client(name)
         };
         let key = Key::generate().unwrap();
@@ -278,7 +278,7 @@ pub async fn only_named_administrators_give_orders(cluster: &Cluster) {
     // The node may close the connection while the body is still on its way.
     until("413", async || {
         let answer = admin.post_json(path::HOLDER, padded.clone(), START).await;
-        answer.is_ok_and(|it| it.response.status == 413)
+        answer.is_ok_and(|answer| answer.response.status == 413)
     })
     .await;
 }
@@ -318,7 +318,7 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
         let records = records(cluster, public_key).await;
         records
             .iter()
-            .map(|it| it.floor.unwrap().marks.source)
+            .map(|record| record.floor.unwrap().marks.source)
             .collect::<Vec<_>>()
     };
     assert!(sources().await.iter().all(|source| *source > justified));
@@ -364,7 +364,7 @@ pub async fn resume_reaches_the_holders(cluster: &Cluster, justified: Epoch) {
         let records = records(cluster, public_key).await;
         records
             .iter()
-            .map(|it| it.floor.unwrap().marks.target)
+            .map(|record| record.floor.unwrap().marks.target)
             .collect::<Vec<_>>()
     };
     cluster.site.ends(
@@ -422,7 +422,10 @@ pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
     let histories = Interchange::parse(site.read("history.json"))
         .unwrap()
         .reduce();
-    let history = histories.iter().find(|it| it.public_key == key).unwrap();
+    let history = histories
+        .iter()
+        .find(|history| history.public_key == key)
+        .unwrap();
     assert_eq!(history.attestation.unwrap().max_target_epoch, target);
     let answer = patiently(&cluster.validator(1), &cluster.vote(key, target + 1, 1)).await;
     assert_says(&answer.to_string(), &["404"]);
@@ -442,7 +445,7 @@ pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
         records(cluster, key)
             .await
             .iter()
-            .all(|it| it.share.is_none())
+            .all(|record| record.share.is_none())
     );
 
     let accepted = site.ends(3, &format!("{IMPORT} --accept {other}"));

@@ -100,7 +100,10 @@ impl Relay {
                 }
             }
             *request = json!(order);
-        } else if let Some(encrypted) = request.get_mut("encrypted").filter(|it| it.is_object()) {
+        } else if let Some(encrypted) = request
+            .get_mut("encrypted")
+            .filter(|encrypted| encrypted.is_object())
+        {
             encrypted["recipient"] = json!(self.keyholder.get());
             for entry in encrypted["keys"].as_array_mut().unwrap() {
                 let key = from_value(entry["pubkey"].clone()).unwrap();

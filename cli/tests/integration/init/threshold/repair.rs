@@ -42,7 +42,7 @@ async fn at_holders(cluster: &Cluster, key: PublicKey) -> Vec<(bool, bool)> {
         .reports(0);
     let records = reports.into_iter().map(|report| report.unwrap().record);
     records
-        .map(|it| (it.share.is_some(), it.deleted_at_ms().is_some()))
+        .map(|record| (record.share.is_some(), record.deleted_at_ms().is_some()))
         .collect()
 }
 
@@ -253,7 +253,7 @@ async fn reports_count_only_what_the_holders_sign() {
     let unsigned = stalled_vote(&cluster, cluster.epoch());
     until("a vote that only the log has", async || {
         let answer = sign(&cluster.validator(2), &unsigned).await;
-        answer.is_ok_and(|it| it.to_string().contains("too few holders have signed"))
+        answer.is_ok_and(|signed| signed.to_string().contains("too few holders have signed"))
     })
     .await;
     for place in 1..=4 {
@@ -263,7 +263,7 @@ async fn reports_count_only_what_the_holders_sign() {
             report
                 .data
                 .first()
-                .is_some_and(|it| it.last_epoch == Some(signed))
+                .is_some_and(|validator| validator.last_epoch == Some(signed))
         })
         .await;
     }

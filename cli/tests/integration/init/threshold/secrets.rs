@@ -105,13 +105,13 @@ impl Evidence {
 
         let sent: BTreeSet<_> = relays
             .iter()
-            .flat_map(|it| it.opened.lock().unwrap().clone())
+            .flat_map(|relay| relay.opened.lock().unwrap().clone())
             .collect();
         let bodies = relays
             .iter()
-            .flat_map(|it| it.bodies.lock().unwrap().clone());
+            .flat_map(|relay| relay.bodies.lock().unwrap().clone());
         let traffic = bodies
-            .chain(sent.iter().flat_map(|it| it.bytes()))
+            .chain(sent.iter().flat_map(|body| body.bytes()))
             .collect();
         (Self::gather(cluster, peers, traffic).await, sent)
     }
@@ -179,8 +179,8 @@ fn with_unsealed(cluster: &Cluster, mut bytes: Vec<u8>) -> Vec<u8> {
 
     let sealed: Vec<SealedKey> = records(&bytes, SEALED_KEY_START);
     let wrapped: Vec<DataKey> = records(&bytes, DATA_KEY_START);
-    for data_key in wrapped.iter().flat_map(|it| master.unwrap(it, &id)) {
-        for secret in sealed.iter().flat_map(|it| unseal(&data_key, &id, it)) {
+    for data_key in wrapped.iter().flat_map(|key| master.unwrap(key, &id)) {
+        for secret in sealed.iter().flat_map(|key| unseal(&data_key, &id, key)) {
             bytes.extend(secret.expose_hex().bytes());
         }
     }

@@ -285,7 +285,7 @@ mod tests {
         });
         service.map_or_else(
             |error| error.to_string(),
-            |it| format!("{} {}", it.address, it.login.url),
+            |service| format!("{} {}", service.address, service.login.url),
         )
     }
 

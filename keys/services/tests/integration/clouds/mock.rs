@@ -89,7 +89,7 @@ pub fn answer(request: &Request, account: &[u8]) -> Reply {
 fn login(request: &Request, path: &str, query: &HashMap<String, String>, account: &[u8]) -> Reply {
     let form = pairs(&request.body);
     let has = |fields: &HashMap<String, String>, name: &str, value: &str| {
-        fields.get(name).is_some_and(|it| it == value)
+        fields.get(name).is_some_and(|found| found == value)
     };
     let is_managed = |version| {
         has(query, "api-version", version) && has(query, "resource", "https://vault.azure.net")

@@ -43,7 +43,7 @@ fn outline(plan: &Plan) -> String {
         format!("{}{host}", action.as_str().unwrap())
     });
     steps
-        .filter(|it| !it.starts_with("record"))
+        .filter(|line| !line.starts_with("record"))
         .collect::<Vec<_>>()
         .join(", ")
 }
@@ -61,7 +61,12 @@ fn assert_converged(world: &mut World, directory: &Directory) {
     let wanted: BTreeSet<_> = directory.goal.nodes.iter().map(|node| node.id).collect();
     assert_eq!(world.voters, wanted);
     assert!(world.learners.is_empty() && world.signs());
-    assert!(world.holders.as_ref().is_none_or(|it| *it == wanted));
+    assert!(
+        world
+            .holders
+            .as_ref()
+            .is_none_or(|holders| *holders == wanted)
+    );
 
     for target in directory.goal.targets.values() {
         let found = &world.host(&target.host).found;
@@ -70,7 +75,7 @@ fn assert_converged(world: &mut World, directory: &Directory) {
             target
                 .files
                 .iter()
-                .all(|(name, it)| found.has_content(name, &it.content))
+                .all(|(name, file)| found.has_content(name, &file.content))
         );
     }
 }
@@ -79,21 +84,24 @@ fn assert_converged(world: &mut World, directory: &Directory) {
 fn every_job_finishes_wherever_it_is_killed() {
     type Job = fn(&mut Directory);
     let jobs: [(Job, &str); 6] = [
-        (|it| it.edit(CERTIFICATE), "copy 1, copy 2, copy 3, copy 4"),
         (
-            |it| it.edit(NODE_SETTINGS),
+            |directory| directory.edit(CERTIFICATE),
+            "copy 1, copy 2, copy 3, copy 4",
+        ),
+        (
+            |directory| directory.edit(NODE_SETTINGS),
             "restart 2, restart 3, restart 4, restart 1",
         ),
         (
-            |it| it.add("host5", None),
+            |directory| directory.add("host5", None),
             "install 5, add, promote, repair",
         ),
         (
-            |it| it.add("host5", Some(2)),
+            |directory| directory.add("host5", Some(2)),
             "install 5, replace, stop 2, repair, erase 2",
         ),
         (
-            |it| it.add("host2", Some(2)),
+            |directory| directory.add("host2", Some(2)),
             "set-aside 2, install 2, replace, repair, erase 2",
         ),
         (
@@ -311,9 +319,15 @@ fn live(rng: &mut Rng) -> &'static str {
 }
 
 fn change(directory: &mut Directory, id: u64, rng: &mut Rng) {
-    let is_free = |host: &String| directory.goal.targets.values().all(|it| it.host != *host);
+    let is_free = |host: &String| {
+        directory
+            .goal
+            .targets
+            .values()
+            .all(|target| target.host != *host)
+    };
     let free = (rng.u8(1..9)..)
-        .map(|it| format!("host{it}"))
+        .map(|number| format!("host{number}"))
         .find(is_free)
         .unwrap();
     let same = directory.goal.host_of(id).to_owned();

@@ -178,7 +178,7 @@ impl World {
             services: goal
                 .targets
                 .iter()
-                .map(|(it, target)| (it.clone(), look(target)))
+                .map(|(service, target)| (service.clone(), look(target)))
                 .collect(),
             cluster: self.cluster(goal),
         };
@@ -322,7 +322,7 @@ impl World {
         let revisions = (revisions::FILE, directory.goal.revisions.to_string().into());
         for (name, text) in files
             .iter()
-            .map(|it| (it.as_str(), target.text(it)))
+            .map(|file| (file.as_str(), target.text(file)))
             .chain([revisions])
         {
             host.found
@@ -386,7 +386,8 @@ impl World {
 
     fn runs(&self, id: u64) -> bool {
         let mut hosts = self.hosts.values();
-        hosts.any(|it| it.node == Some(id) && !it.is_off && it.found.state == State::Running)
+        hosts
+            .any(|host| host.node == Some(id) && !host.is_off && host.found.state == State::Running)
     }
 
     fn has_quorum(&self) -> bool {
