@@ -1,4 +1,6 @@
 //! Forms a cluster from running nodes, unless one of them belongs to a cluster already.
+//!
+//! A second cluster would lack the slashing history of the first, so the nodes are asked before anything is formed.
 
 use crate::policy::FirstPolicy;
 use crate::{Notice, Notify};
@@ -15,15 +17,16 @@ pub struct FormRequest {
     pub policy: Option<FirstPolicy>,
     /// Whether the operator has chosen to go without a policy.
     pub may_lack_policy: bool,
-    /// How long to retry until all nodes answer. With it, a cluster that exists is no error.
+    /// How long to retry until all nodes answer. If this is set, finding an existing cluster is no error.
     pub wait: Option<Duration>,
-    /// Whether the endpoints are the members, as in a profile of `init`.
+    /// Whether an unreachable endpoint prevents forming. Set this if the endpoints are the members, as in a
+    /// profile of `init`.
     pub all_must_answer: bool,
 }
 
 pub struct Formed {
     pub cluster: ClusterInitialised,
-    /// False if the members had formed it before.
+    /// Whether this call has formed the cluster. It is false if the cluster existed before.
     pub is_new: bool,
 }
 
@@ -81,8 +84,8 @@ enum Outcome {
     Found { url: String, status: ClusterStatus },
 }
 
-/// For a command that may form no cluster, since it has no policy. Deployments repeat the command
-/// at every start, so it must still find a cluster that was formed without a policy.
+/// Looks for an existing cluster, for a request that may form none because it has no policy. Deployments repeat
+/// the command at every start, so it must still find a cluster that was formed without a policy.
 async fn find_without_forming(
     wait: Option<Duration>,
     client: &ClusterClient,

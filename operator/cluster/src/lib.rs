@@ -12,7 +12,8 @@ pub mod resume;
 
 use std::path::PathBuf;
 
-/// Receives each notice at once, because the job may take minutes, or fail later.
+/// The callback for notices. It gets each one at once, because the job may take minutes, or fail before it
+/// returns a result.
 pub type Notify<'a> = &'a dyn Fn(Notice);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,12 +27,12 @@ pub enum Notice {
     },
     /// This first policy was not applied, because it could lock out the clients of keys that sign.
     PolicyNotApplied(PathBuf),
-    /// The cluster's rules have no right to take backups, so this role gets `admin.cluster`.
+    /// The cluster's rules version has no separate permission for backups, so this role gets `admin.cluster` instead.
     RoleWidened {
         role: String,
         rules: u32,
     },
-    /// A new holder has not learnt of the deleted keys, for this reason. The repair tells it too.
+    /// A new holder could not be told of the deleted keys, for this reason. The next repair tells it.
     DeletionsNotPassedOn(String),
     HolderLacksShares,
     HoldersCorrected,

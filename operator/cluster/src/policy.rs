@@ -116,7 +116,7 @@ impl FirstPolicy {
     }
 }
 
-/// Replaces whatever policy the cluster has.
+/// Applies `document`, and so replaces whatever policy the cluster has.
 pub async fn replace(client: &ClusterClient, document: String) -> Result<PolicyApplied, CallError> {
     let request = ApplyPolicy {
         policy: document,
@@ -126,8 +126,9 @@ pub async fn replace(client: &ClusterClient, document: String) -> Result<PolicyA
     client.post(path::POLICY_APPLY, &request).await
 }
 
-/// A new cluster that is held below [`RULES_WITH_BACKUP_RIGHT`] would refuse the policy of `init`, and
-/// then admit no client. Its only right to take backups is `admin.cluster`.
+/// Replaces the permission for backups with `admin.cluster` if the rules version is below [`RULES_WITH_BACKUP_RIGHT`].
+///
+/// Such a cluster does not know that permission. It would refuse the policy of `init`, and then admit no client.
 pub fn fit_to_rules(policy: &mut Policy, rules: u32, notify: Notify<'_>) {
     if rules >= RULES_WITH_BACKUP_RIGHT {
         return;

@@ -15,7 +15,7 @@ use consigner_status::ResumeAt;
 use consigner_wire::cluster_health::ClusterHealth;
 use consigner_wire::{ClusterStatus, Number, Resumed};
 
-/// The flags of `consigner cluster resume` explain the fields.
+/// The options of a resume. The flags of `consigner cluster resume` explain the fields.
 #[derive(Debug, Clone, Default)]
 pub struct ResumeRequest {
     pub at: Option<ResumeAt>,
@@ -27,16 +27,17 @@ pub struct ResumeRequest {
 
 /// What a resume has done.
 pub enum Resumption {
-    /// The chain has not stalled, and no key was blocked.
+    /// Nothing was changed, because the chain has not stalled, and no key was blocked.
     Nothing,
-    /// It has changed only the holds.
+    /// Only the holds were changed.
     Holds(Resumed),
     Floors {
         outcome: Outcome,
         /// Why the holders may have other floors than the log.
         doubts: Vec<String>,
         is_stalled: bool,
-        /// With holders, the count of keys and the warnings are one node's word.
+        /// Whether the cluster has threshold keys. If so, the count of keys and the warnings come from one
+        /// node, and are not confirmed.
         has_holders: bool,
     },
 }
@@ -127,8 +128,9 @@ async fn floor_request(
     beacons: &Beacons,
     is_paused: bool,
 ) -> Result<FloorRequest> {
-    // The epoch becomes the source of every floor. Only a stall, or a new floor, needs one: otherwise it
-    // could raise a floor that already lets votes pass.
+    // A justified epoch in the request becomes the source epoch of every floor. So it is sent only for a
+    // stalled chain, or for the new floor that ends a pause. Otherwise it could raise a floor that already lets
+    // votes pass.
     let stalled_at = beacons.stalled_at().await?;
     let in_pause = if is_paused {
         beacons.justified().await?
@@ -162,7 +164,8 @@ async fn signs(client: &ClusterClient) -> JobResult<bool> {
         .unwrap_or(false))
 }
 
-/// Looks at what the holders' corrections have achieved.
+/// Checks the holders after their floors were corrected. Fails with the reason if one does not answer, or if
+/// floors still refuse the attestations of a key.
 async fn check_holders(
     client: &ClusterClient,
     notify: Notify<'_>,

@@ -1,4 +1,6 @@
 //! Asks the nodes and the holders what the cluster can do at present.
+//!
+//! The answer decides whether a node may be stopped, so only members that are known to serve are counted.
 
 use consigner_base::error::{Error, Result, one_line};
 use consigner_client::cross_check::View;
@@ -11,18 +13,19 @@ use consigner_wire::{ClusterStatus, path};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A node waits a moment for each silent member.
+/// The timeout of a status request. It allows for the time that a node waits for each silent member.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Without an answer it is empty, and so permits nothing.
+/// What the nodes and the holders report of the cluster. If none answers, it is empty, and so lets no node stop.
 #[derive(Debug, Clone, Default)]
 pub struct Cluster {
     /// The ids of the clusters that answer.
     pub ids: BTreeSet<String>,
+    /// Whether the endpoints belong to more than one cluster.
     pub is_divided: bool,
     /// The nodes that answer this administrator themselves.
     pub answering: BTreeSet<u64>,
-    /// Those of them that are in no cluster.
+    /// The answering nodes that are in no cluster.
     pub waiting: BTreeSet<u64>,
     /// Each member, with the reason if it does not serve.
     pub members: BTreeMap<u64, Option<String>>,
@@ -30,9 +33,9 @@ pub struct Cluster {
     pub capacity: Capacity,
     /// Whether the shares of some key are not with exactly the directory's nodes.
     pub needs_repair: bool,
-    /// Which members cannot use a beacon node, and what to do.
+    /// The problems that members have with their beacon nodes, each with its remedy.
     pub beacon_problems: Vec<String>,
-    /// Why a question has failed.
+    /// The error of a request to a node or to the holders, if one has failed.
     pub error: Option<String>,
 }
 
@@ -63,7 +66,8 @@ impl Cluster {
             }
         }
 
-        // A node that is cut off, or was removed, knows only an old membership.
+        // Use the status of the most up-to-date node. One that is cut off, or was removed, knows only an old
+        // membership.
         let newest = statuses.iter().max_by_key(|(_, status)| {
             let own = status.reports().find(|node| node.id == status.node);
             own.map(|node| (node.ready, node.applied_index, node.leader == Some(node.id)))
@@ -74,7 +78,7 @@ impl Cluster {
         cluster
     }
 
-    /// Fails with the reason unless the other members sign with every key.
+    /// Fails with the reason unless the other members can sign with every key while `nodes` are stopped.
     pub fn may_stop(&self, nodes: &[u64]) -> Result<()> {
         self.capacity.may_stop(nodes).map_err(|shortfall| {
             let troubles = self
@@ -92,13 +96,15 @@ impl Cluster {
         self.capacity.ready.contains(&id)
     }
 
-    /// Whether a node does all that can be expected of it after a restart.
+    /// Whether node `id` is back after a restart, given the state of the cluster `before` it.
+    ///
+    /// If the cluster had no leader and still has none, the node only has to answer.
     pub fn has_back(&self, id: u64, before: &Self) -> bool {
         let answers = self.answering.contains(&id);
         if before.leader.is_none() && self.leader.is_none() {
             return answers;
         }
-        // A new setting can shut the administrator out of a node that serves.
+        // A node that answered before must answer again, because a new setting can lock the administrator out.
         self.is_ready(id) && (answers || !before.answering.contains(&id))
     }
 
@@ -136,7 +142,8 @@ impl Cluster {
             .as_ref()
             .map(|holder| reported_split(status, holder));
         self.capacity.splits.extend(reported.clone());
-        // Also if this node reports no holders, which would spare it a repair.
+        // The certificate decides whether the holders are asked, since a node could hide a needed repair by
+        // reporting no holders.
         if !client.has_threshold_keys() {
             return;
         }
@@ -156,14 +163,16 @@ impl Cluster {
         }
     }
 
-    /// The nodes count shares, but only the holders know whether those of each key fit together.
+    /// Adds what the holders report of each key. The nodes only count shares, and cannot tell whether the
+    /// shares of a key belong to the same dealing.
     fn read_holders(&mut self, view: &View, signers: &BTreeSet<u64>) {
         if view.is_forbidden() {
             return;
         }
 
         let hosts = view.hosts();
-        // A holder learns of a new administrator only by a restart, and one that leaves is not listed.
+        // For a holder that has not answered, rely on the nodes' report. A holder accepts a new administrator
+        // only after a restart, and the holder of a leaving node is no longer listed.
         let vouched_for = signers - &hosts.iter().filter_map(|host| host.node).collect();
         for key in view.keys().values() {
             self.needs_repair |= key.needs_repair();

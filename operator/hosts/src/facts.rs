@@ -1,4 +1,4 @@
-//! What the machines and the cluster have reported.
+//! The facts that a survey has gathered from the machines and the cluster, and the parser of a machine's report.
 
 use crate::cluster::Cluster;
 use crate::package::Build;
@@ -15,15 +15,15 @@ use zeroize::Zeroizing;
 
 #[derive(Clone, Default)]
 pub struct Facts {
-    /// An entry for each target. An error says why nothing is known.
+    /// What was found of each service of the goal, or the error that kept the survey from looking.
     pub services: BTreeMap<Service, Result<Found>>,
     pub cluster: Cluster,
 }
 
-/// A service as its machine has it.
+/// The state of one service on its machine.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Found {
-    /// The path of its program, if that and the service's user exist.
+    /// The path of the service's program, if both the program and the service's user exist.
     pub program: Option<String>,
     /// What `consigner --version` prints.
     pub version: String,
@@ -32,13 +32,14 @@ pub struct Found {
     /// Whether the program was replaced after the service had started.
     pub runs_old_program: bool,
     pub has_data: bool,
-    /// Whether a timer of systemd starts it.
+    /// Whether a systemd timer starts the service.
     pub has_active_timer: bool,
-    /// Whether a run has changed its settings, and has not seen it come back.
+    /// Whether a run has changed the service's settings, and has not yet seen it work with them.
     pub is_unconfirmed: bool,
-    /// Whether it has got files, and has failed to load them.
+    /// Whether the running service has received new files, and has not reloaded them.
     pub awaits_reload: bool,
-    /// Those of sealed files are of what the TPM gives back.
+    /// The checksum of each file in the service's folder, by name. For a sealed key, it is that of the unsealed
+    /// content.
     pub checksums: BTreeMap<String, String>,
     /// The content of the settings and of the certificates.
     pub texts: BTreeMap<String, Zeroizing<String>>,
@@ -47,10 +48,10 @@ pub struct Found {
     pub program_unseals: bool,
     /// Whether the program is too old for doppelganger protection, and refuses its settings.
     pub cannot_hold_keys: bool,
-    /// By path, the checksum of each file of a node and of former ones, as it is on the disk. Large
-    /// files have none.
+    /// The checksum of each file of the host's present and former nodes as it is on the disk, by path. A large
+    /// file has `-` instead.
     pub stored: BTreeMap<String, String>,
-    /// By the path of the empty file that it stands in for, the checksum of what a sealed key opens to.
+    /// The checksum of each sealed key's unsealed content, by the path of the empty file that marks the key's place.
     pub sealed: BTreeMap<String, String>,
 }
 
@@ -59,22 +60,23 @@ pub enum Tpm {
     #[default]
     Absent,
     Unusable,
-    /// It has sealed something, and has given it back.
+    /// The TPM has sealed a test value, and has unsealed it again.
     Works,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum State {
     Running,
-    /// It is meant to run, but cannot.
+    /// The service is meant to run, but cannot.
     Failing,
-    /// Somebody has stopped it, or it has never been started.
+    /// Somebody has stopped the service, or it has never been started.
     #[default]
     Stopped,
 }
 
 impl Found {
-    /// Reads the output of the task `survey`. Other lines come from the login's shell.
+    /// Parses the output of the task `survey`. Lines that are no facts are skipped, since the login's shell may
+    /// print some.
     pub fn parse(output: &str) -> Result<Self> {
         let mut found = Self::default();
         let mut state = "";
@@ -125,7 +127,7 @@ impl Found {
         bail!("its answer is incomplete. Check that this user gets a shell there")
     }
 
-    /// A file with content counts instead of a sealed key beside it.
+    /// Records a sealed key, unless the plain file at `path` has content, which then takes precedence.
     fn add_sealed(&mut self, path: &str, sum: &str) {
         if self
             .stored
@@ -140,12 +142,12 @@ impl Found {
         }
     }
 
-    /// Whether this key is sealed, and the TPM gives nothing back.
+    /// Whether the key at `path` is sealed, and the TPM fails to unseal it.
     pub fn is_locked_out(&self, path: &str) -> bool {
         self.sealed.get(path) == Some(&checksum(""))
     }
 
-    /// Empty if the file is missing.
+    /// The content of the file `name`, or an empty string if the survey has not reported it.
     pub fn text(&self, name: &str) -> &str {
         self.texts.get(name).map_or("", |text| text)
     }
@@ -158,7 +160,7 @@ impl Found {
         self.checksums.get(name) == Some(&checksum(content))
     }
 
-    /// The revision of the directory from which it has last got files.
+    /// The revision of the directory from which the service has last received files.
     pub fn revision(&self, service: &Service) -> Option<Revision> {
         let list = self.text(&service.own_file(revisions::FILE));
         list.lines().rev().find_map(Revision::parse)
@@ -179,7 +181,7 @@ impl Found {
         settings::identity(self.text(NODE_SETTINGS))
     }
 
-    /// What is on the host on which node `id` of `cluster` is expected.
+    /// Classifies what occupies this host, on which node `id` of `cluster` is expected.
     pub fn occupant(&self, cluster: &str, id: u64) -> Occupant {
         if let Some((own_cluster, own_id)) = self.node() {
             let is_ours = own_cluster == cluster;
@@ -190,7 +192,8 @@ impl Found {
             };
         }
 
-        // A damaged configuration can be replaced, because a node refuses the data of any other.
+        // If the configuration is damaged, the peer key identifies the node. Replacing the configuration is
+        // safe, because a node refuses the data of any other node.
         if self.has(NODE_SETTINGS) && self.has(&format!("tls/node{id}-peer.key")) {
             Occupant::Node(id)
         } else if self.has(NODE_SETTINGS) || self.state == State::Running {

@@ -1,4 +1,6 @@
-//! What a run has to tell the operator. The command line words it, and names the way out.
+//! The refusals and remarks that a run reports to the operator.
+//!
+//! They are values, not sentences: the command line words each one, and names its remedy.
 
 use consigner_base::error::Error;
 use consigner_directory::goal::Service;
@@ -6,12 +8,12 @@ use std::net::IpAddr;
 
 pub use consigner_safety::hosts::Shortfall;
 
-/// Why no step may be taken.
+/// Why the planner refuses to take any step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
     // The directory does not fit these machines.
     AnotherCluster,
-    /// Each host, with the reason why it cannot be looked at.
+    /// No machine could be surveyed. Lists each host with its error.
     NoMachine(Vec<(String, Error)>),
     OutdatedDirectory {
         service: Service,
@@ -31,7 +33,7 @@ pub enum Refusal {
     OtherMasterKey(u64),
     /// The machine has such a service of another cluster.
     ForeignClient(Service),
-    /// This program would run instead of the package's.
+    /// The machine has a `program` in `/usr/local`, which would run instead of the package's.
     HiddenProgram {
         service: Service,
         program: String,
@@ -41,7 +43,8 @@ pub enum Refusal {
 
     // Forming a cluster, and installing a node.
     NotFormed {
-        /// The nodes whose hosts do not answer, with the error, or have data, without one.
+        /// The nodes whose hosts are unfit, with an error if the host does not answer, and without one if it is
+        /// occupied.
         unfit: Vec<(u64, Option<Error>)>,
         reason: NotFormed,
     },
@@ -53,7 +56,7 @@ pub enum Refusal {
     NeedsPackage(u64),
 
     // Changing the members.
-    /// For this reason a change of members has to wait. Files could be handed out all the same.
+    /// A change of members has to wait, for the enclosed reason. A run that only hands out files is still possible.
     ChangeMustWait(Box<Self>),
     /// With the reason, if a node has not answered.
     NoLeader(Option<String>),
@@ -62,7 +65,7 @@ pub enum Refusal {
     TooManyNodes,
     RestoreUnfinished,
     TooFewHostsAnswer,
-    /// The cluster cannot spare this node. The change that needs it is that of the node `changed`.
+    /// The cluster cannot spare `node`, which would have to stop or leave so that node `changed` can join or leave.
     NeededNode {
         node: u64,
         shortfall: Shortfall,
@@ -95,7 +98,7 @@ pub enum Evidence {
 pub enum NotFormed {
     /// The directory is that of a restore.
     Restored,
-    /// All its nodes are to join, and the cluster's present ones are to leave.
+    /// All nodes of the directory are to join an existing cluster, whose present nodes are to leave.
     OnlyNewcomers,
     HasHadCluster,
     /// Nothing shows that the directory has never had a cluster.
@@ -153,7 +156,8 @@ pub enum Remark {
     BrokenTpm(u64),
     /// The node's host has a TPM that systemd cannot use, so the master key stays a plain file.
     UnusableTpm(u64),
-    /// This file on the node's host may be a master key, but is not known well enough to be sealed.
+    /// This file on the node's host may be a master key, but stays plain, because the run cannot tell that
+    /// sealing it is safe.
     UnsealedKey {
         node: u64,
         path: String,
@@ -164,7 +168,8 @@ pub enum Remark {
         node: u64,
         host: String,
     },
-    /// The node is not erased yet. Without a shortfall, that is because some keys need a repair.
+    /// The node's secrets are not erased yet, because the others cannot sign with every key. If `shortfall` is
+    /// `None`, the reason is that some keys need a repair.
     KeepsSecrets {
         node: u64,
         host: String,
@@ -184,7 +189,7 @@ pub enum Remark {
     /// The node has left, and its access is to be revoked.
     Gone(u64),
 
-    // What calls the nodes.
+    // The nodes' clients: sidecars, HAProxy and the backup timer.
     SidecarNeedsPackage(Service),
     SidecarStopped(Service),
     NoHaproxy,

@@ -6,8 +6,10 @@
 //! hosts, cluster -> facts <-------------'   until no step is left
 //! ```
 //!
-//! Only the planner decides, and it is pure. What could stop the signing or make a second cluster
-//! it leaves to [`consigner_safety::hosts`]. The scripts report facts and move files.
+//! The *goal* is what the directory wants on each machine, and the *facts* are what a survey finds there. Only
+//! the planner decides, and it does no I/O. It leaves each decision that could stop the signing or make a
+//! second cluster to [`consigner_safety::hosts`]. The scripts on the hosts only report facts and carry out
+//! steps.
 
 pub mod act;
 pub mod cluster;

@@ -1,4 +1,4 @@
-//! What the operator asks of one run.
+//! The options of one run of `apply`, as the command line has set them.
 
 use crate::package::Package;
 use std::collections::BTreeSet;
@@ -11,8 +11,11 @@ pub struct Options {
     /// The nodes to restart even if nothing differs.
     pub restart: BTreeSet<u64>,
     pub repair: Repair,
+    /// The operator's assurance that the directory has never had a cluster, so that one may be formed.
     pub form: bool,
+    /// Whether to go on although a machine has seen a newer copy of the directory.
     pub overwrite: bool,
+    /// Whether a node may restart although the others cannot sign meanwhile.
     pub allow_pause: bool,
     pub allow_too_few_holders: bool,
 }
@@ -27,6 +30,7 @@ pub enum Scope {
     Joins,
 }
 
+/// When a run repairs threshold keys. A repair deals new shares, and so needs the keystores.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Repair {
     #[default]

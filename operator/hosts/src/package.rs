@@ -9,12 +9,12 @@ use std::process::Command;
 #[derive(Debug, Clone)]
 pub struct Package {
     pub file: PathBuf,
-    /// `None` if it is only for the machines that have no Consigner.
+    /// The build to upgrade to. With `None`, the package is installed only on machines that have no Consigner.
     pub build: Option<Build>,
     pub may_downgrade: bool,
 }
 
-/// Two builds can have the same version, so their files are compared too.
+/// Identifies a build of the package. Two builds can have the same version, so their files are compared too.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Build {
     pub(crate) version: String,

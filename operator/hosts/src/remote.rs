@@ -1,7 +1,7 @@
 //! Runs commands on a machine as root: through the system's `ssh`, and with `sudo` where needed.
 //!
 //! Secrets travel only on standard input and output, because every user can read a command line.
-//! `scripts/as-root.sh` leads those two past `sudo`, which may record them.
+//! `scripts/as-root.sh` routes both streams around `sudo`, which may record them.
 
 use crate::facts::Found;
 use consigner_base::bail;
@@ -18,7 +18,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
-/// The tasks that stop a node and move its data.
+/// The script with the tasks that stop a node and move its data.
 const DATA_SCRIPT: &str = include_str!("scripts/on-host.sh");
 const SERVICE_SCRIPT: &str = include_str!("scripts/service.sh");
 
@@ -31,13 +31,14 @@ const AS_ROOT: &str = include_str!("scripts/as-root.sh");
 /// The lines with which [`AS_ROOT`] reports how far it has come.
 const LOGGED_IN: &str = "consigner-mark: logged in";
 const IS_ROOT: &str = "consigner-mark: root";
-/// The line for a server that has greeted `ssh`.
+/// The line that shows that an SSH server has answered.
 const GREETED: &str = "consigner-mark: greeted";
 
 /// The exit code of `ssh` itself. Any other is that of a program on the host.
 const SSH_FAILED: i32 = 255;
 
-/// A task goes on when its run is killed. This prefix makes the next task on that machine wait for it.
+/// The command prefix that runs the tasks on a machine one at a time. A task goes on when its run is killed, so
+/// the next run's tasks must wait for it.
 const IN_TURN: [&str; 5] = [
     "flock",
     "--close",
@@ -46,14 +47,16 @@ const IN_TURN: [&str; 5] = [
     "/run/consigner-setup.lock",
 ];
 
-/// Holds a lock until its input ends or is silent for a minute, so no lock outlives its run.
+/// A shell command that holds a host's lock until its input ends or is silent for a minute, so that a dead run
+/// loses its lock.
 const HOLD_LOCK: &str = r#"exec 9>/run/consigner-apply.lock; echo; flock --timeout 3 9 || exec echo taken; echo locked; while timeout 60 sh -c "read -r _" 9>&-; do :; done"#;
-/// Well within the minute after which a host gives the lock up.
+/// How often a run renews its locks. A host gives up a lock after a minute of silence.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
-/// These outrank SSH's configuration, which is written for a person.
+/// The options of every `ssh` call. They override the user's SSH configuration, which is written for interactive use.
 const SSH_OPTIONS: [&str; 15] = [
-    // An older client lacks some of the following, and so cannot be configured with them either.
+    // An older client does not know some of these options. Its configuration cannot set them either, so
+    // ignoring them is safe.
     "IgnoreUnknown=*",
     "ConnectTimeout=10",
     "ServerAliveInterval=5",
@@ -73,21 +76,22 @@ const SSH_OPTIONS: [&str; 15] = [
     "ForkAfterAuthentication=no",
 ];
 
-/// For the commands that a person is told to run. These too give the host nothing of that person's.
+/// The `ssh` command for instructions that the operator runs by hand. It too forwards no agent, credentials or
+/// ports to the host.
 pub const PRINTED_SSH: &str =
     "ssh -akx -o ClearAllForwardings=yes -o RemoteCommand=none -o PermitLocalCommand=no";
-/// `scp` sets the other options by itself.
+/// The `scp` command for such instructions. `scp` turns off the other kinds of forwarding by itself.
 pub const PRINTED_SCP: &str = "scp -o GSSAPIDelegateCredentials=no";
 
-/// For a question. A machine can hang after SSH has connected.
+/// The timeout of a task that only reports. A machine can hang after SSH has connected.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(45);
 pub const TASK_TIMEOUT: Duration = Duration::from_secs(120);
-/// For a task that installs a package, or may copy a node's data.
+/// The timeout of a task that installs a package, or may copy a node's data.
 pub const LONG_TASK_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Above the largest configuration in Base64.
+/// The limit on a task's output. It exceeds the largest configuration in Base64.
 const OUTPUT_BYTES_MAX: u64 = 64 << 20;
-/// Above a node's log and snapshots.
+/// The limit on the output of a task that may send a node's log and snapshots.
 const DATA_BYTES_MAX: u64 = 4 << 30;
 const ERROR_LINES_MAX: usize = 8;
 
@@ -112,7 +116,7 @@ pub struct Failure {
     pub has_logged_in: bool,
 }
 
-/// Keeps other runs away from a host.
+/// The lock of a host, which keeps other runs away until it is dropped.
 pub struct Lock {
     session: Child,
     heartbeat: tokio::task::JoinHandle<()>,
@@ -186,7 +190,7 @@ impl Login {
 
     /// Whether an SSH server answers for the host, even one that refuses this user or has another key.
     pub async fn is_greeted_by(&self, host: &str) -> bool {
-        // `ssh` runs this once a server has spoken, also behind a jump host.
+        // `ssh` runs the `KnownHostsCommand` only once a server has answered, even behind a jump host.
         let report = format!("KnownHostsCommand=/bin/sh -c 'echo {GREETED} >&2'");
         let options = [&report, "BatchMode=yes", "PreferredAuthentications=none"];
         let mut ssh = self.ssh(host, options, "true");
@@ -201,7 +205,7 @@ impl Login {
         has_mark(&String::from_utf8_lossy(&errors), GREETED)
     }
 
-    /// For a host that somebody may have broken into.
+    /// The same login without the password of `sudo`, and without prompts, for a host that may be compromised.
     pub fn without_password(&self) -> Self {
         Self {
             user: self.user.clone(),
@@ -209,7 +213,7 @@ impl Login {
         }
     }
 
-    /// `None` if another run has the lock.
+    /// Takes the lock of `host`. Returns `None` if another run has it.
     pub async fn lock(&self, host: &str) -> Result<Option<Lock>> {
         let (mut session, mut input) = self.start(host, &["sh", "-c", HOLD_LOCK]).await?;
         let output = session.stdout.take().context("ssh has no output")?;
@@ -242,7 +246,7 @@ impl Login {
         limit: Duration,
         bytes_max: u64,
     ) -> Result<Output, Failure> {
-        // What has arrived before a time-out counts too.
+        // The buffer outlives `work`, so that after a timeout it still shows whether the login has succeeded.
         let mut errors = Vec::new();
         let work = async {
             let (mut child, mut pipe) = self.start(host, &[&IN_TURN, words].concat()).await?;
@@ -381,7 +385,8 @@ impl Drop for Lock {
     }
 }
 
-/// A login script may have left its line unfinished, and a verbose `ssh` quotes the script with the marks.
+/// Whether a line of `errors` ends with `mark`. A login script may leave text before the mark, and a verbose
+/// `ssh` quotes the script, whose marks are in the middle of lines.
 fn has_mark(errors: &str, mark: &str) -> bool {
     errors.lines().any(|line| line.ends_with(mark))
 }

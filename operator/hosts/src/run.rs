@@ -1,4 +1,6 @@
-//! Surveys, plans and acts until no step is left, so the result is what the last survey has seen.
+//! The main loop of `apply`: survey, plan, ask for approval, and act, until no step is left.
+//!
+//! The machines are surveyed again after the steps, so the outcome rests on what was last seen there.
 
 use crate::act::Actor;
 use crate::facts::Facts;
@@ -18,7 +20,8 @@ use consigner_wire::Overview;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The nodes look for new files twice a second, and the operator's next command may rely on them.
+/// How long to wait after files were copied. The nodes look for new files twice a second, and the operator's
+/// next command may rely on their being loaded.
 const RELOAD_TIME: Duration = Duration::from_secs(2);
 
 pub trait Operator {
@@ -60,7 +63,8 @@ impl From<Refusal> for Stop {
     }
 }
 
-/// A dry run ends after the first plan, and writes nothing, not even to the directory.
+/// Brings the hosts in line with `goal`. A dry run ends after the first plan, and writes nothing, not even to
+/// the directory.
 pub async fn run(
     tools: &Tools,
     goal: Goal,
@@ -91,7 +95,7 @@ struct Run<'a> {
     tools: &'a Tools,
     goal: Goal,
     options: Options,
-    /// The services that this run goes on without.
+    /// The services that have failed, each with its error. The run goes on without them.
     failed: BTreeMap<Service, Error>,
     locks: Option<BTreeMap<Service, Lock>>,
     notes: Vec<Remark>,
@@ -162,7 +166,8 @@ impl Run<'_> {
         Ok(facts)
     }
 
-    /// All runs lock in the order of the nodes' ids, so one of two gets through.
+    /// Locks the host of each node that answers. All runs take the locks by ascending node id, so one of two
+    /// concurrent runs gets them all.
     async fn lock(&mut self) -> Result<(), Stop> {
         if self.locks.is_some() {
             return Ok(());
@@ -185,7 +190,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns early if a machine drops out, so that the rest is planned without it.
+    /// Takes the steps of the plan. Returns early if a machine drops out, so that the rest is planned without it.
     async fn act(&mut self, facts: &Facts, operator: &mut impl Operator) -> Result<(), Stop> {
         self.goal.revisions.write(&self.goal.revision_folders)?;
 
@@ -236,7 +241,8 @@ impl Run<'_> {
         self.failed.len() > known
     }
 
-    /// Withdraws the options whose effect no survey shows.
+    /// Records the effects of `action` that no survey shows, such as a requested restart, so that it is not
+    /// planned again.
     fn tick_off(&mut self, action: &Action) -> Result<(), Error> {
         if let Action::Restart { id, .. } | Action::Install(id) = action {
             self.options.restart.remove(id);
@@ -265,12 +271,13 @@ impl Run<'_> {
         durable::create(&mark, b"", PUBLIC).with_context(|| write_error_context(&mark))
     }
 
-    /// The status has the last word, because it knows of more than a plan mends, such as a floor.
+    /// Ends a run that has no steps left. The cluster's status decides whether all is well, because it also
+    /// shows problems that no plan mends, such as a floor.
     async fn conclude(&mut self, facts: &Facts) -> Result<(), Stop> {
         self.goal.revisions.write(&self.goal.revision_folders)?;
         if self.options.scope.has_joins() && facts.cluster.leader.is_some() {
             for (id, host) in self.goal.dismissed.clone() {
-                // One that still has a host is yet to be erased.
+                // A dismissed node that still has a host is yet to be erased.
                 if host.is_none() && !facts.cluster.members.contains_key(&id) {
                     self.mark_as_gone(id)?;
                 }

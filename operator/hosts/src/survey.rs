@@ -1,4 +1,4 @@
-//! Gathers the facts. It changes nothing.
+//! Gathers the facts that the planner needs, from each machine and from the cluster. A survey changes nothing.
 
 use crate::cluster::Cluster;
 use crate::facts::{Facts, Found, State};
@@ -11,13 +11,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The cluster is polled, because nodes do not announce that they are ready.
+/// How often to ask the cluster while it settles. Nodes do not announce that they are ready.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a node that runs may take to serve, as after the restart by a run that was killed.
+/// How long a survey waits for a running node to serve. An interrupted run may have just restarted it.
 pub const SETTLE_TIME: Duration = Duration::from_secs(20);
 
-/// The services that have `failed` in this run are not asked again.
+/// Looks at every service of the goal, and asks the cluster unless the scope is only files.
+///
+/// The services that have `failed` earlier in this run are not asked again. Running nodes get `settle_time` to
+/// begin serving.
 pub async fn survey(
     tools: &Tools,
     goal: &Goal,
@@ -27,7 +30,7 @@ pub async fn survey(
 ) -> Facts {
     let mut answers: BTreeMap<_, Result<Found>> = BTreeMap::new();
     let mut services = BTreeMap::new();
-    // One at a time, because `ssh` may ask about a host key.
+    // The machines are asked one at a time, because `ssh` may ask the operator about a host key.
     for (service, target) in &goal.targets {
         let place = (&target.host, service.unit());
         let found = match (failed.get(service), answers.get(&place)) {

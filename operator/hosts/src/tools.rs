@@ -1,4 +1,4 @@
-//! What a run works with, and the jobs that it runs on the directory's cluster.
+//! The connections that a run uses, and the jobs that it runs on the directory's cluster.
 //!
 //! These are the jobs behind `consigner cluster` and `consigner keys repair`, with all their checks. Each
 //! gets a new client, because a client remembers the cluster and the holders that it has met, and an
@@ -36,10 +36,10 @@ const CATCH_UP_TIME: Duration = Duration::from_mins(2);
 /// How a run reaches the machines, the cluster and the operator.
 pub struct Tools {
     pub login: Login,
-    /// For the surveys.
+    /// The client with which surveys ask the cluster. Each job makes its own.
     pub client: ClusterClient,
     pub console: Box<dyn StepConsole>,
-    /// `None` without keystores.
+    /// The repair of threshold keys, or `None` if the operator has given no keystores.
     pub repair: Option<RepairJob>,
     /// How long a node may take to serve.
     pub wait: Duration,
@@ -48,7 +48,7 @@ pub struct Tools {
 /// The repair of threshold keys that follows a change of hosts.
 pub struct RepairJob {
     pub request: ImportRequest,
-    /// Whether the operator has confirmed that no holder runs which is no longer listed.
+    /// Whether the operator has confirmed that every holder that is no longer listed has been stopped.
     pub are_old_holders_stopped: bool,
 }
 
@@ -90,7 +90,9 @@ impl Tools {
         Ok(())
     }
 
-    /// The token's file also tells `init update --cancel` that the node may have joined.
+    /// Creates a join token for node `id`, saves it in the node's folder, and returns it.
+    ///
+    /// The file also tells `init update --cancel` that the node may have joined.
     pub async fn make_token(&self, goal: &Goal, id: u64) -> Result<Zeroizing<Vec<u8>>> {
         let file = goal.dir.join(format!("node{id}/{JOIN_TOKEN}"));
         if file.exists() {
@@ -192,7 +194,7 @@ impl Tools {
         Ok(())
     }
 
-    /// Fails unless every key that needed shares has got them.
+    /// Repairs the threshold keys. Fails unless every key that needed shares has got them.
     pub async fn repair(&self, goal: &Goal) -> Result<()> {
         let repair = self
             .repair
@@ -200,7 +202,7 @@ impl Tools {
             .context("add --from DIR --password-file FILE")?;
         let client = connect(goal)?.with_old_holders_stopped(repair.are_old_holders_stopped);
         let report = import(&client, &repair.request, &*self.console).await;
-        // The repair puts off signals until a batch is done, and further steps follow.
+        // The repair defers signals until a batch is done. Undo that, so that the later steps can be interrupted.
         interrupt::stop_deferring()?;
 
         let report = report.map_err(JobError::into_error)?;
@@ -211,7 +213,7 @@ impl Tools {
         Ok(())
     }
 
-    /// Fails if a doubt remains, or a key stays blocked.
+    /// Resumes the cluster. Fails if a doubt remains, or a key stays blocked.
     pub async fn resume(&self, goal: &Goal, request: &ResumeRequest) -> Result<()> {
         let resumption = resume(&connect(goal)?, request, &|notice| {
             self.console.notify(notice)

@@ -1,4 +1,4 @@
-//! Carries out one step. A step that an earlier run has taken is harmless.
+//! Carries out one step of a restore. An interrupted restore is simply run again, so every step is safe to repeat.
 
 use crate::facts::{Facts, Host, Progress};
 use crate::go_back::{folder_to_put_back, is_of_lost_cluster, marked_folders};
@@ -22,10 +22,10 @@ use consigner_storage::backup::Predecessors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The new nodes take a moment to see that an old one has stopped calling.
+/// How long to wait before the resume for the new nodes to notice that an old node has stopped calling them.
 const FORGETTING_TIME: Duration = Duration::from_secs(30);
 
-/// A holder that was just started takes a moment to answer.
+/// How long to wait for a holder that was just started to answer.
 const STARTING_TIME: Duration = Duration::from_secs(30);
 
 pub(crate) struct Restorer<'a, S> {
@@ -69,7 +69,8 @@ impl<S: Site> Restorer<'_, S> {
         Ok(())
     }
 
-    /// A key that is named too late must not look as if it were left out.
+    /// Fails if the new cluster may sign with one of the `deleted` keys. A key may have been named only after
+    /// the first node was restored with it, and the operator must not believe that it was left out.
     pub async fn check_are_absent(&self, deleted: &BTreeSet<PublicKey>) -> Result<()> {
         if deleted.is_empty() {
             return Ok(());
@@ -82,7 +83,8 @@ impl<S: Site> Restorer<'_, S> {
         };
         let view = retry(STARTING_TIME.min(tools.wait), |_| true, look).await?;
         if !self.is_dry && !job.record.is_complete(&job.goal.dir) {
-            // A backup of this cluster may have them, even if they are deleted from it now.
+            // Remember the keys that the new cluster lists, because its backups may have them even after they
+            // are deleted from it.
             let listed = deleted.iter().filter(|key| view.entry(key).is_some());
             Record::update(&job.goal.dir, |record| record.deleted_later.extend(listed))?;
         }
@@ -140,7 +142,8 @@ impl<S: Site> Restorer<'_, S> {
             self.site.keep_watermarks(id).await?;
         }
 
-        // A node with data needs no token, and the leader may need that node.
+        // A node that has data is just started. It needs no join token, and the cluster may have no leader
+        // until it runs.
         let command = if id == job.first().id {
             self.site.install(id).await?
         } else if installed.is_some_and(|folder| folder.disk.is_some())
@@ -160,7 +163,8 @@ impl<S: Site> Restorer<'_, S> {
             return Ok(());
         }
 
-        // The holders' kept records would make such a key pass for the cluster's.
+        // Stop the deleted keys at the holders. They have kept their old records, which would make such a key
+        // look like one of the new cluster's.
         keys::stop_holders(
             &self.client(),
             &plan.deleted.clone().into_iter().collect::<Vec<_>>(),
@@ -170,7 +174,7 @@ impl<S: Site> Restorer<'_, S> {
             return Err(reason.clone());
         }
 
-        // The resume names an old node that is still met after this.
+        // Wait until the new nodes meet no old node. After a timeout, the resume itself reports that node.
         let is_alone = || async {
             match self.await_leader().await {
                 Ok(progress) if progress.meets_others => Err(()),
@@ -181,7 +185,8 @@ impl<S: Site> Restorer<'_, S> {
 
         let job = self.job;
         let result = self.tools.resume(&job.goal, &job.resume).await;
-        // The job also reports the holders' floors, which the repair sets anew.
+        // The job can fail on the holders' floors alone, which the repair sets anew. So the step succeeds if
+        // the cluster is resumed.
         if self.await_leader().await?.is_resumed {
             return Ok(Record::update(&job.goal.dir, |record| {
                 record.stage = Stage::Resumed
@@ -190,7 +195,8 @@ impl<S: Site> Restorer<'_, S> {
         Ok(result?)
     }
 
-    /// The holders have kept their records, and so would vouch for a key that only the log has lost.
+    /// Deletes the plan's deleted keys from the holders too. They have kept their old records, and so would
+    /// treat such a key as one that only the log has lost.
     async fn delete(&self, plan: &Plan<'_>) -> Result<()> {
         self.check_are_absent(&plan.deleted).await?;
         let deleted: Vec<_> = plan.deleted.iter().copied().collect();
@@ -218,13 +224,14 @@ impl<S: Site> Restorer<'_, S> {
         }
         tools.repair(&job.goal).await?;
 
-        // The first resume may have missed a holder, and its floor lasts longer than a repair's.
+        // Resume again, because the first resume may have missed a holder, and a resume's floor lasts longer
+        // than a repair's.
         let resumed = tools.resume(&job.goal, &job.resume).await;
         self.left.extend(resumed.err().map(Problem::Failed));
         Ok(())
     }
 
-    /// A client of the new cluster alone.
+    /// A client that calls only the first node's endpoint, so that it reaches no old cluster.
     fn client(&self) -> ClusterClient {
         self.tools
             .client
@@ -263,7 +270,8 @@ impl<S: Site> Restorer<'_, S> {
         }
     }
 
-    /// The marks go last, because they tell a repeated run what is left to do.
+    /// Moves the lost cluster's node back into place, and starts it unless it had been disabled. The marks on
+    /// the folders are removed last, because they tell a repeated run what is left to do.
     async fn put_back(&mut self, name: &str) -> Result<()> {
         let host = self.look_again(name).await?;
         if let Some(folder) = folder_to_put_back(self.job, &host) {

@@ -9,7 +9,7 @@ use consigner_raft::restore::Source;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Large enough for the longest passphrase, even when it is encoded as UTF-16.
+/// The size limit of a passphrase file. It fits the longest passphrase, even in UTF-16.
 const PASSPHRASE_FILE_BYTES_MAX: u64 = 4096;
 
 /// Reads and decrypts a backup file.
@@ -43,7 +43,7 @@ pub fn read_passphrase(path: &Path) -> Result<BackupPassphrase> {
 pub struct Backup {
     pub file: PathBuf,
     pub passphrase_file: PathBuf,
-    /// Of its decrypted content.
+    /// The checksum of the backup's decrypted content.
     pub checksum: String,
     pub source: Source,
 }

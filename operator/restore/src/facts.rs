@@ -1,4 +1,4 @@
-//! What the old and the new hosts have.
+//! The facts that a survey has gathered from the hosts of the old and the new cluster, and from the new cluster itself.
 
 use crate::job::Job;
 use consigner_base::error::Result;
@@ -16,25 +16,27 @@ pub(crate) type Files = BTreeMap<String, Zeroizing<Vec<u8>>>;
 
 #[derive(Default)]
 pub(crate) struct Facts {
-    /// Each machine once, under the first of its names. An error says why nothing is known.
+    /// What was found on each machine, or the error that kept the survey from looking. A machine with several
+    /// names is listed once, under the first.
     pub hosts: BTreeMap<String, Result<Host>>,
-    /// Those of them that answer, but could not be looked at, as when the login or `sudo` is refused.
+    /// The hosts that answer, but could not be looked at, as when the login or `sudo` is refused.
     pub on_but_unread: BTreeSet<String>,
-    /// The cluster that answers on a host that is said to be switched off.
+    /// For each host that is said to be switched off, the cluster whose API answers there nevertheless.
     pub answering: BTreeMap<String, ClusterId>,
-    /// By machine.
+    /// The sidecars, by the name of their machine.
     pub sidecars: BTreeMap<String, Sidecar>,
     /// The keys of the new cluster, if it answers.
     pub keys: Option<BTreeSet<PublicKey>>,
-    /// `None` unless the new cluster answers.
+    /// How far the new cluster has come, or `None` unless it answers and has a leader.
     pub progress: Option<Progress>,
     /// Whether this copy of the directory has restored the first node.
     pub has_started: bool,
-    /// What earlier surveys of this run have found. That disk may have been moved since, or be out of reach.
+    /// The deleted keys that earlier surveys of this run have found. The disk that recorded a deletion may have
+    /// been moved since, or be out of reach.
     pub deleted: BTreeSet<PublicKey>,
 }
 
-/// What a sidecar was last given.
+/// The cluster and the nodes that a sidecar's profile names.
 pub(crate) struct Sidecar {
     pub cluster: ClusterId,
     /// The peer addresses of its endpoints.
@@ -44,7 +46,7 @@ pub(crate) struct Sidecar {
 #[derive(Clone, Default)]
 pub(crate) struct Host {
     pub has_program: bool,
-    /// The version of its program, if that is not this one's.
+    /// The version of the host's program, if it differs from that of this program.
     pub other_version: Option<String>,
     /// Whether it has a program that is too old for doppelganger protection.
     pub cannot_hold_keys: bool,
@@ -63,9 +65,9 @@ pub(crate) struct Folder {
     /// The node that its configuration names.
     pub node: Option<NodeName>,
     pub disk: Option<Disk>,
-    /// The cluster for whose sake it was moved away.
+    /// The cluster whose restore has moved these files away.
     pub successor: Option<ClusterId>,
-    /// Whether somebody had stopped its node for good before that.
+    /// Whether the node had been stopped and disabled before the restore moved its files.
     pub was_disabled: bool,
 }
 
@@ -80,9 +82,9 @@ pub(crate) struct NodeName {
 pub(crate) struct Disk {
     pub path: String,
     pub owner: NodeName,
-    /// `None` unless it has been read.
+    /// The disk as a source of the restore, or `None` if it has not been read.
     pub content: Option<Result<Source>>,
-    /// A copy, if it is on another machine.
+    /// A copy of the disk's files, if the disk is on another machine.
     pub files: Files,
 }
 
@@ -123,7 +125,8 @@ impl Progress {
 }
 
 impl Folder {
-    /// `config` is the text of the node's configuration. `read` gives that of a file in `data_dir`.
+    /// Describes a node's files. `config` is the text of its configuration, and `read` returns the text of a
+    /// file in `data_dir`.
     pub fn new(config: &str, data_dir: &str, read: impl Fn(&str) -> String) -> Self {
         let node = consigner_directory::settings::identity(config).and_then(|(cluster, id)| {
             let cluster = cluster.parse().ok()?;
@@ -175,7 +178,7 @@ impl Host {
     pub fn traces(&self, job: &Job) -> Traces {
         let mut related = job.replaced();
         related.insert(job.cluster);
-        // The machine may once have served a cluster with other keys.
+        // Ignore the folders of unrelated clusters: the machine may once have served a cluster with other keys.
         let is_related = |folder: &&Folder| {
             folder
                 .owner()
@@ -257,7 +260,7 @@ impl Facts {
         members
     }
 
-    /// Those of them that may run again, and that are on none of the hosts.
+    /// The old members that may run again, and that were found on none of the hosts.
     pub fn missing_members(&self, job: &Job) -> BTreeSet<OldMember> {
         let unstopped = job.unstopped();
         let folders = self.reached().flat_map(|(_, host)| host.folders());

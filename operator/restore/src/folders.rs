@@ -1,4 +1,4 @@
-//! The folders of a trial cluster, whose nodes the operator starts and stops by hand.
+//! The `Site` of a trial cluster. Each node lives in a local folder, and the operator starts and stops it by hand.
 
 use crate::facts::{Disk, Folder, Host, Sidecar};
 use crate::first_node::{self, Request};
@@ -88,7 +88,7 @@ impl Site for Folders<'_> {
         BTreeMap::new()
     }
 
-    /// The directory is locked, and two clusters could not have the same ports.
+    /// A trial needs no locks on hosts: the directory is locked, and two clusters could not listen on the same ports.
     fn check_locks(&mut self) -> Result<()> {
         Ok(())
     }
@@ -197,7 +197,8 @@ impl Site for Folders<'_> {
     }
 }
 
-/// The configuration stays in `folder` when the data is moved to another `place`.
+/// Describes the node whose configuration is in `folder`, and whose data is under `place`. The two differ once
+/// the data is set aside, because the configuration is not moved.
 fn describe(folder: &Path, place: &Path) -> Folder {
     let read = |file: &Path| {
         batch::read(file)

@@ -1,4 +1,7 @@
-//! Plans the way back to the old cluster. Its steps only move files, and stop or start nodes.
+//! Plans `--go-back`, which takes a restore back and returns to the old cluster.
+//!
+//! The old cluster knows nothing of what the new one has signed, so this is possible only before the resume.
+//! The steps only move files, and stop or start nodes.
 
 use crate::facts::{Disk, Facts, Folder, Host};
 use crate::job::Job;
@@ -30,7 +33,7 @@ pub(crate) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
 
     let mut plan = Plan::default();
     for (name, host) in &facts.hosts {
-        // Only this attempt's own hosts can have its nodes.
+        // If there was no earlier attempt, only the hosts of this directory's nodes can have a new node.
         let is_spared = attempts.len() == 1 && job.node_on(name).is_none();
         let state = host
             .as_ref()
@@ -108,7 +111,8 @@ fn add_keys(job: &Job, facts: &Facts, plan: &mut Plan<'_>) {
 /// The folders into which this restore has moved what it found.
 pub(crate) fn marked_folders<'a>(job: &Job, host: &'a Host) -> impl Iterator<Item = &'a Folder> {
     let attempts = job.attempts();
-    // The script of 0.4.0 has left no mark, and its directory has no record of earlier ones.
+    // The restore script of 0.4.0 marked no folders, and kept no record of earlier directories. After it,
+    // unmarked folders count too.
     let is_of_script = job.record.earlier.is_empty() && host.installed.node.is_none();
     host.set_aside.iter().filter(move |folder| {
         folder
@@ -117,7 +121,7 @@ pub(crate) fn marked_folders<'a>(job: &Job, host: &'a Host) -> impl Iterator<Ite
     })
 }
 
-/// The one of them that has the lost cluster's node, unless that node runs again.
+/// The marked folder that has the lost cluster's node, unless a node runs on the host.
 pub(crate) fn folder_to_put_back<'a>(job: &Job, host: &'a Host) -> Option<&'a Folder> {
     marked_folders(job, host).find(|folder| is_of_lost_cluster(job, folder) && !host.is_running)
 }

@@ -1,4 +1,7 @@
-//! What a restore is to do: the directory, and the flags of this run.
+//! The input of a restore: the directory, the record of earlier attempts, and the flags of this run.
+//!
+//! A restore may take several attempts, and the lost cluster may itself have been restored. So a job knows a
+//! chain of former clusters, the latest first.
 
 use crate::backup::Backup;
 use consigner_directory::goal::{Goal, Node};
@@ -10,23 +13,26 @@ use consigner_rules::primitives::ClusterId;
 use std::collections::BTreeSet;
 
 pub struct Job {
-    /// In a trial, the host of a node is its folder.
+    /// What the directory wants on each machine. In a trial, the host of a node is its folder.
     pub goal: Goal,
     pub options: Options,
     pub cluster: ClusterId,
+    /// Whether this is a trial cluster, whose nodes run in local folders.
     pub is_trial: bool,
     pub has_shares: bool,
     /// The machines on which the old directories had nodes.
     pub former_hosts: Vec<String>,
-    /// It includes what this run is told.
+    /// The directory's record of the restore, with the flags of this run added.
     pub record: Record,
+    /// The flags that the record had before this run.
     pub flags_before: RememberedFlags,
     pub backup: Option<Backup>,
     /// The newest records of each interchange file, for the holders of shares.
     pub histories: Vec<Interchange>,
-    /// Never remembered, because a host can be switched on again.
+    /// The hosts that the operator says are switched off. They are never remembered, because a host can be
+    /// switched on again.
     pub switched_off: BTreeSet<String>,
-    /// Whether the operator has ordered the restore of a cluster that runs. It is not remembered either.
+    /// Whether the operator allows replacing a cluster that still runs. This is not remembered for later runs.
     pub replaces_running: bool,
     pub allow_future: bool,
     pub resume: ResumeRequest,
@@ -63,7 +69,7 @@ impl Job {
             .collect()
     }
 
-    /// All clusters whose place this one takes.
+    /// All clusters whose place the new one takes.
     pub(crate) fn replaced(&self) -> BTreeSet<ClusterId> {
         let earlier = self.record.earlier.iter().map(|earlier| earlier.cluster);
         earlier.chain(self.unstopped()).collect()
@@ -81,7 +87,7 @@ impl Job {
         former.find(has_signed).or(self.former_clusters().last())
     }
 
-    /// This cluster, and those of the other attempts to restore that one.
+    /// The new cluster, and the clusters of earlier attempts to restore the lost one.
     pub(crate) fn attempts(&self) -> BTreeSet<ClusterId> {
         let earlier = self
             .former_clusters()
@@ -89,7 +95,7 @@ impl Job {
         earlier.chain([self.cluster]).collect()
     }
 
-    /// Whether no later cluster is known to have signed in this one's place.
+    /// Whether no later cluster is known to have signed in the place of `cluster`.
     pub(crate) fn is_current(&self, cluster: ClusterId) -> bool {
         self.lost() == Some(cluster)
             || self.attempts().contains(&cluster)
@@ -104,7 +110,8 @@ impl Job {
         !self.record.flags.ignored_disks.contains(host) && !self.switched_off.contains(host)
     }
 
-    /// The ignored disks of which a restored first node has nothing.
+    /// The hosts whose disks are ignored, without those that this run names too late: the first node was
+    /// already restored from them, or they have a new node.
     pub(crate) fn unused_ignored_disks(&self) -> BTreeSet<String> {
         let mut added = &self.record.flags.ignored_disks - &self.record.used_disks;
         added.retain(|name| self.node_on(name).is_none());

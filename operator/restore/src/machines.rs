@@ -1,4 +1,5 @@
-//! The machines of a production cluster, which are reached as `apply` reaches them.
+//! The `Site` of a production cluster. Its machines are reached as `apply` reaches them, over SSH and with the
+//! same scripts.
 
 use crate::facts::{Disk, Files, Folder, Host, Sidecar};
 use crate::job::Job;
@@ -24,20 +25,21 @@ use std::net::IpAddr;
 use std::path::{Component, Path};
 use zeroize::Zeroizing;
 
-/// In memory, so that no passphrase and no master key reaches a disk.
+/// The folder for secrets on the first node's host. It is in memory, so that no passphrase and no master key
+/// reaches a disk.
 const SECRETS: &str = "/run/consigner-restore";
 const SOURCE_BYTES_MAX: u64 = 4 << 30;
 
 pub(crate) struct Machines<'a> {
     tools: &'a Tools,
     job: &'a Job,
-    /// For the hosts that are said to be switched off.
+    /// The login for hosts that are said to be switched off. It sends no password, because they may be compromised.
     wary: &'a Login,
     /// The first name under which each machine has answered.
     names: BTreeMap<String, String>,
-    /// `None` where another run has the lock.
+    /// The lock of each host, or `None` where another run has it.
     locks: BTreeMap<String, Option<Lock>>,
-    /// Each of these has cost a time-out, so they are not tried again.
+    /// The hosts that could not be looked at. They are not tried again, because each attempt may cost a timeout.
     silent: BTreeMap<String, Error>,
     answered: BTreeSet<String>,
 }
@@ -69,7 +71,8 @@ impl<'a> Machines<'a> {
             .await
     }
 
-    /// The files go into the first of the folders. The others are made within it.
+    /// Replaces the first of `folders` on `host` with one that holds `files`. A second entry names a subfolder
+    /// to create in it.
     async fn send(&self, host: &str, folders: &[&str], files: &Files) -> Result<()> {
         let task = [&["receive"], folders].concat();
         self.tools
@@ -102,7 +105,8 @@ impl<'a> Machines<'a> {
             .as_ref()
             .err()
             .is_none_or(|failure| failure.has_logged_in);
-        // Any other host that cannot be looked at stops the restore anyway.
+        // Only a host that is said to be off is probed further. Any other host that cannot be looked at stops
+        // the restore anyway.
         if has_logged_in || (is_switched_off && login.is_greeted_by(host).await) {
             self.answered.insert(host.to_owned());
         }
@@ -113,7 +117,7 @@ impl<'a> Machines<'a> {
         }
         if !is_switched_off && !self.locks.contains_key(host) {
             self.locks.insert(host.to_owned(), login.lock(host).await?);
-            // The run that has just held the lock may have changed it.
+            // Survey again, because the run that held the lock before may have changed the host.
             data = Found::parse(&login.survey_data(&job.goal, host).await?)?;
         }
 
@@ -154,7 +158,8 @@ impl<'a> Machines<'a> {
             is_running: service.state == State::Running,
             newer_file: newer_file(&job.goal.targets[&node], &service).filter(|_| is_old),
             installed,
-            // The others have nodes that were replaced long ago, perhaps because they were damaged.
+            // Keep the latest folder, and those that a restore has marked. The others hold nodes that were
+            // replaced long ago, perhaps because they were damaged.
             set_aside: set_aside
                 .filter(|folder| folder.successor.is_some() || folder.path.ends_with("/latest"))
                 .collect(),
@@ -250,7 +255,8 @@ impl Site for Machines<'_> {
         } else if !self.job.reads_disk_of(host) {
             self.task(host, &["forget-watermarks"]).await?;
         }
-        // The new cluster may not use this host, and a failing TPM must not hold up a restore.
+        // Seal the old master keys now, because no new node may be installed here. An error is ignored, because
+        // a failing TPM must not hold up a restore.
         let _stays_as_it_was = seal_spare_copies(self.login(host), &self.job.goal, host).await;
         Ok(())
     }
@@ -319,7 +325,7 @@ impl Site for Machines<'_> {
         }
         self.send(host, &[SECRETS], &secrets).await?;
 
-        // On standard input, because thousands of deleted keys exceed the command line of `ssh`.
+        // The flags go on standard input, because thousands of deleted keys exceed the command line of `ssh`.
         let task = ["restore", WORK, SECRETS, &config];
         let flags = flags.join("\n");
         let report = self
@@ -370,7 +376,8 @@ fn newer_file(target: &Target, found: &Found) -> Option<String> {
         }
         let is_master_key =
             name.starts_with("shared/master-") && found.text(NODE_SETTINGS).contains(*name);
-        // A cleared TPM gives nothing back.
+        // A sealed key looks empty after the TPM was cleared. That is no sign of a newer key if the directory
+        // has a file of that name.
         let is_lost = found.has_content(name, b"") && target.files.contains_key(*name);
         is_master_key
             && !is_lost
@@ -396,7 +403,7 @@ fn add_files(files: &mut Files, name: String, path: &Path) -> Result<()> {
     entries.try_for_each(|entry| add_files(files, format!("{name}/{entry}"), &path.join(entry)))
 }
 
-/// A line `SIZE NAME` and the content of each file, and then the line `end`.
+/// Encodes files for `on-host.sh`: a line `SIZE NAME` and the content of each file, and then the line `end`.
 fn pack(files: &Files) -> Zeroizing<Vec<u8>> {
     let heads: Vec<_> = files
         .iter()
@@ -421,7 +428,7 @@ fn unpack(output: &[u8]) -> Option<Files> {
     while !rest.starts_with(b"end\n") {
         let head = str::from_utf8(rest.split(|byte| *byte == b'\n').next()?).ok()?;
         let (size, name) = head.split_once(' ')?;
-        // The host may have been broken into.
+        // Refuse a name that could lead out of the folder, because the host may be compromised.
         if !Path::new(name)
             .components()
             .all(|component| matches!(component, Component::Normal(_)))

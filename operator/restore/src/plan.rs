@@ -1,4 +1,7 @@
-//! Turns the job and the facts into steps, or into a refusal. Nothing here does any I/O.
+//! The planner of a restore, which turns the job and the facts into steps or a refusal. It does no I/O.
+//!
+//! A plan guards against two dangers: an old node that signs beside the new cluster, and a deleted key that
+//! comes back although it may sign elsewhere by now.
 
 use crate::backup::Backup;
 use crate::facts::{Disk, Facts, Host};
@@ -30,11 +33,11 @@ pub struct Plan<'a> {
     pub reason_to_wait: Option<Problem>,
     /// Why no step may be taken, whatever the operator answers. A dry run still shows the plan.
     pub missing_permission: Option<Problem>,
-    /// What the first node gets, unless it is restored already.
+    /// The merged sources from which the first node is restored, or `None` if it is restored already.
     pub content: Option<Combined>,
     /// The keys that the new cluster must not have.
     pub deleted: BTreeSet<PublicKey>,
-    /// The keys that going back lets sign again.
+    /// The keys that sign again if the restore is taken back.
     pub restarted: BTreeSet<PublicKey>,
     pub(crate) backup: Option<&'a Backup>,
     pub(crate) disks: Vec<&'a Disk>,
@@ -55,8 +58,8 @@ pub(crate) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>, Vec<P
     Ok(planner.plan)
 }
 
-/// What a refused run must still say and remember, because the new cluster may sign already, and a host
-/// that has come back may be off again at the next attempt. It has no steps.
+/// A plan without steps, with what a refused run must still report and remember. The new cluster may sign
+/// already, and a host that has come back may be off again at the next attempt.
 pub(crate) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
     let mut planner = Planner::new(job, facts);
     if !facts.has_started || job.goes_back {
@@ -74,7 +77,7 @@ pub(crate) fn despite_refusal<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
     planner.plan
 }
 
-/// What the hosts that have come back since a finished restore have to add. It has no steps.
+/// A plan without steps for a finished restore, with what the old hosts that have come back since then reveal.
 pub(crate) fn review<'a>(job: &'a Job, facts: &'a Facts) -> Plan<'a> {
     let mut planner = Planner::new(job, facts);
     if let Err(rival) = planner.check_for_rivals() {
@@ -115,7 +118,8 @@ impl<'a> Planner<'a> {
             .is_some_and(|host| self.clearance(host) == Clearance::Restored)
     }
 
-    /// No word about a host outweighs the traces of another restore.
+    /// Fails if a node, disk, sidecar or backup belongs to an unknown cluster, which may be another restore of
+    /// the same keys. `--switched-off` does not override this.
     fn check_for_rivals(&self) -> Result<()> {
         let Self { job, facts, .. } = self;
         let mut traces = Vec::new();
@@ -149,7 +153,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Names all hosts that are in the way, so that one more run is enough.
+    /// Plans the stop of the old nodes, and the preparation of the new hosts. Reports all hosts that are in the
+    /// way at once, so that one more run is enough.
     fn clear_hosts(&mut self) -> Result<(), Vec<Problem>> {
         let Self { job, facts, .. } = *self;
         let mut problems = Vec::new();
@@ -163,7 +168,7 @@ impl<'a> Planner<'a> {
         {
             problems.extend(self.clear_former_host(name, host).err());
         }
-        // A package that fails must find the old nodes untouched.
+        // Packages are installed first, so that a failed installation leaves the old nodes untouched.
         self.plan
             .steps
             .sort_by_key(|step| step.action == Action::SetAside);
@@ -236,7 +241,7 @@ impl<'a> Planner<'a> {
             if self.skips_disk(name, host) {
                 return Err(Problem::SwitchedOffHostAnswers(name.to_owned()));
             }
-            // Its node may only be slow to start.
+            // The host answers after all. Its node does not run, but may only be slow to start, so it is set aside too.
             if clearance == Ok(Clearance::SetAside) {
                 self.plan.steps.push(Step::on(name, Action::SetAside));
             }
@@ -258,7 +263,7 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Whether `--switched-off` alone keeps the restore from an old disk on a host that answers.
+    /// Whether the host answers and may have an old disk, which would stay unread only because of `--switched-off`.
     fn skips_disk(&self, name: &str, host: &Result<Host, Error>) -> bool {
         let job = self.job;
         let sight = match host {
@@ -310,7 +315,8 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Reads what [`choose`] takes, and the deletions of all other sources.
+    /// Merges the sources of the cluster that [`choose`] selects, and adds the deletions of all other sources
+    /// to the plan.
     fn choose_sources(&mut self) -> Result<(ClusterId, Combined)> {
         let Self { job, facts, .. } = *self;
         let mut disks = Vec::new();
@@ -367,14 +373,15 @@ impl<'a> Planner<'a> {
         let sources = sources.chain(self.plan.backup.map(|backup| &backup.source));
         let mut content = combine(sources.map(Source::clone).collect(), Vec::new())?;
         if let Some(by) = job.lost().filter(|_| !is_current(newest)) {
-            // These sources lack the deletions of that successor, even if no node has met it.
+            // A later cluster has signed in the chosen one's place. These sources lack its deletions, so they
+            // count as superseded even if no old node has met it.
             content.superseded.get_or_insert(Superseded {
                 by,
                 host: "its hosts".to_owned(),
             });
         }
         let mut absent = BTreeSet::new();
-        // Another of the clusters may have run beside that one.
+        // Another of the old clusters may have run beside the chosen one, so its deletions count too.
         for source in facts
             .sources(job)
             .filter(|source| source.identity.cluster_id != cluster)
@@ -408,7 +415,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// `--yes` is given by habit, and in rehearsals, so it must not end a cluster that signs.
+    /// Requires a permission of its own to replace a cluster that may still be signing. `--yes` is not enough,
+    /// because it is given by habit, and in rehearsals.
     fn spare_running_cluster(&mut self) {
         let Self { job, facts, .. } = *self;
         // Once the new cluster signs, nothing may delay stopping the old one.
@@ -435,7 +443,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Where a cluster runs, if it may be signing. The hosts tell that, because a firewall may hide its API.
+    /// The hosts on which `cluster` runs, if they may form a quorum and sign. This is judged from the hosts,
+    /// because a firewall may hide the cluster's API.
     fn hosts_of_quorum(&self, cluster: ClusterId) -> Option<Vec<String>> {
         let Self { job, facts, .. } = *self;
         let sources = facts.sources(job);
@@ -469,7 +478,8 @@ impl<'a> Planner<'a> {
         .then(|| running.into_values().map(str::to_owned).collect())
     }
 
-    /// The first node has started, so its sources are fixed.
+    /// Continues a restore whose first node exists. That node's sources are fixed, so a run that names others
+    /// is refused.
     fn go_on(&mut self) -> Result<()> {
         let job = self.job;
         if !self.facts.has_started {
@@ -502,7 +512,7 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// A source that has turned up since the first node was restored may know of further deletions.
+    /// Adds the deletions that are recorded in sources which have turned up since the first node was restored.
     fn learn_deletions(&mut self) {
         let job = self.job;
         let is_resumed = self
@@ -552,7 +562,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The fence stops them only if the two clusters reach each other.
+    /// Reports each old node that still runs. The fence, which stops an old node when it meets its successor,
+    /// works only if the two clusters can reach each other.
     fn name_running_nodes(&mut self) {
         let Self { job, facts, .. } = *self;
         let running = facts.reached().filter(|(_, host)| host.is_running);
@@ -571,7 +582,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Silence must not pass for a comparison that has found nothing.
+    /// Reports each old disk that could not be compared with the new cluster's keys, so that the operator does
+    /// not take it for one without deletions.
     fn name_unread_disks(&mut self) {
         let Self { job, facts, .. } = *self;
         for (name, host) in &facts.hosts {
@@ -607,7 +619,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The copy of a disk in use may be torn, and its node is stopped or named anyway.
+    /// Reports each old disk that cannot be read. A disk in use is skipped: its copy may just be torn, and its
+    /// node is stopped or reported anyway.
     fn name_unreadable_disks(&mut self) {
         for (name, host, disk) in former_disks(self.job, self.facts) {
             if let Some(Err(error)) = disk.content.as_ref().filter(|_| !host.is_running) {
@@ -706,7 +719,8 @@ fn late_sources<'a>(job: &'a Job, facts: &'a Facts) -> impl Iterator<Item = Late
             state: &disk.source()?.state,
         })
     });
-    // The run refuses such a backup, but it may be the newer one.
+    // The run refuses a backup that the first node was restored without, but it may be the newer one, so its
+    // deletions count.
     let backup = job
         .unused_backup()
         .filter(|backup| job.replaced().contains(&backup.source.identity.cluster_id));
@@ -716,8 +730,10 @@ fn late_sources<'a>(job: &'a Job, facts: &'a Facts) -> impl Iterator<Item = Late
     }))
 }
 
-/// The old disks that the first node may not have been restored from. On the host of a new node, that is
-/// only one which is still in place, and so it is on a host that was read for the first node.
+/// The old disks that the first node may not have been restored from.
+///
+/// A disk that is still in place always counts. One that was set aside counts only if its host has no new node,
+/// and was not read for the first node.
 fn former_disks<'a>(
     job: &'a Job,
     facts: &'a Facts,

@@ -1,4 +1,6 @@
-//! What a restore has to tell the operator. The command line words it, and names the way out.
+//! The problems, warnings and notices that a restore reports to the operator.
+//!
+//! They are values, not sentences: the command line words each one, and names its remedy.
 
 use consigner_base::error::Error;
 use consigner_hosts::findings::Remark;
@@ -18,7 +20,7 @@ pub enum Problem {
     Failed(Error),
 
     // The request.
-    /// A disk is to be ignored on a host that is none of these.
+    /// `--ignore-disk` names a host that is not among the known `hosts`.
     UnknownIgnoredHost {
         hosts: Vec<String>,
     },
@@ -50,7 +52,7 @@ pub enum Problem {
     NeedsPackage(String),
 
     // The hosts of the old cluster.
-    /// Without an error, the host answers but has no such node.
+    /// An old node cannot be stopped. If `error` is `None`, the host answers, but the node is not found there.
     OldNodeNotStopped {
         host: String,
         error: Option<Error>,
@@ -60,7 +62,7 @@ pub enum Problem {
     /// The host is said to be off, but it answers, and its disk may record deletions.
     SwitchedOffHostAnswers(String),
     OldNodeRuns(String),
-    /// The old cluster has a quorum on these hosts, and the operator has not ordered its end.
+    /// The old cluster has a quorum on these hosts, and the operator has not allowed replacing a running cluster.
     OldClusterRuns(Vec<String>),
     /// The old nodes at these addresses may return, and one of the clusters has no doppelganger protection.
     UnprotectedFromLostNodes(Vec<String>),
@@ -93,25 +95,26 @@ pub enum Problem {
     // The new cluster.
     FirstNodeLostData,
     NewClusterSilent(Error),
-    /// A refused run has met a record of this deletion, and remembers it.
+    /// A refused run has found a record of this key's deletion, and has saved it for later runs.
     DeletionLearnt(PublicKey),
     /// The operator has named these keys as deleted after the first node was restored with them.
     HasDeletedKeys {
         keys: BTreeSet<PublicKey>,
         is_resumed: bool,
     },
-    /// A source that has turned up since records the deletion of a key that signs.
+    /// A source that has turned up since the first node was restored records the deletion of a key that signs.
     SignsWithDeletedKey {
         key: PublicKey,
         origin: Origin,
     },
-    /// What is left of bringing the clients' machines up to date.
+    /// Something remains to be done on the machine of a sidecar, HAProxy or the backup timer.
     Client(Remark),
     ClientStepFailed(Box<Step>, Error),
 
     // Going back.
     TooLateToGoBack,
-    /// The host may have a node of the new cluster. Without an error, only its disk cannot be read.
+    /// The host may have a node of the new cluster. If `error` is `None`, the host answers, but its disk cannot
+    /// be read.
     NewNodeNotChecked {
         host: String,
         error: Option<Error>,
@@ -154,12 +157,12 @@ pub enum Warning {
         host: String,
         version: String,
     },
-    /// Only deletions are taken from this source, because that cluster has run later.
+    /// Only deletions are taken from `source`, because it is not of `cluster`, which has run later and is restored.
     OnlyDeletionsTaken {
         source: String,
         cluster: ClusterId,
     },
-    /// Such a source has this key, and the cluster that is restored has not.
+    /// A source of another old cluster has this key, and the cluster that is restored does not.
     ChosenClusterLacks(PublicKey),
     NewClusterLacks {
         key: PublicKey,
@@ -172,7 +175,7 @@ pub enum Warning {
     StaysDisabled(String),
 }
 
-/// Receives each notice at once, because the job may fail later.
+/// The callback for notices. It gets each one at once, because the job may fail before it returns a result.
 pub type Notify<'a> = &'a dyn Fn(Notice);
 
 /// A remark on the files that a restore reads.

@@ -1,4 +1,6 @@
-//! Surveys, plans, asks and acts. The old disks are read again once their nodes have stopped.
+//! The main loop of a restore: survey, plan, ask for approval, and act.
+//!
+//! A node's disk can change until the node has stopped, so the loop surveys and plans again after it has stopped nodes.
 
 use crate::act::Restorer;
 use crate::facts::Facts;
@@ -31,15 +33,15 @@ pub trait Operator {
 
 pub enum End {
     Restored,
-    /// With the keys that only the disks of returned hosts have.
+    /// The restore had finished before. The warnings name the keys that only the disks of returned hosts have.
     FinishedBefore(Vec<Warning>),
-    /// The restore has finished before, but the hosts that have come back since need this.
+    /// The restore had finished before, but hosts that have come back since then raise these problems.
     Reopened(Vec<Problem>, Vec<Warning>),
-    /// With the commands that start the old nodes of a trial.
+    /// The restore was taken back. In a trial, the operator starts the old nodes with these commands.
     WentBack(Vec<String>),
     /// The restore goes on once the operator has run these commands.
     ByHand(Vec<String>),
-    /// The cluster is complete, but this is left.
+    /// The cluster is complete, but these problems are left.
     InPart(Vec<Problem>),
 }
 
@@ -49,12 +51,12 @@ pub enum Stop {
     Usage(Problem),
     /// Nothing was changed.
     Refused(Vec<Problem>),
-    /// A repeated run goes on from there.
+    /// The run has stopped partway. A repeated run continues from that point.
     Interrupted(Vec<Problem>),
     StepFailed {
         step: Step,
         problem: Problem,
-        /// Whether the floor is yet to be set.
+        /// Whether the restore can still be taken back, because the resume has not been attempted.
         may_go_back: bool,
     },
 }
@@ -65,7 +67,8 @@ impl From<Error> for Stop {
     }
 }
 
-/// A dry run writes nothing, and relies on the operator not to approve.
+/// Restores the cluster, or takes the restore back. A dry run writes nothing, provided that `operator` does not
+/// approve the plan.
 pub async fn run(
     tools: &Tools,
     job: &Job,
@@ -195,7 +198,8 @@ impl<'a, S: Site> Run<'a, S> {
             approved = Some(plan.steps.clone());
             job.goal.revisions.write(&job.goal.revision_folders)?;
 
-            // A node's disk is final only once the node has stopped.
+            // Act only up to the last step that stops a node, and then survey again, because a disk is final
+            // only once its node has stopped.
             let stops = plan
                 .steps
                 .iter()
@@ -214,7 +218,7 @@ impl<'a, S: Site> Run<'a, S> {
         }
     }
 
-    /// Whether the check for deleted keys waits for a later step, which repeats it. It must not keep an
+    /// Whether the check for deleted keys is left to a later step, which repeats it. The check must not keep an
     /// old node from being stopped, and the holders can be asked only once they all run.
     fn must_act_first(&self, facts: &Facts, plan: &Plan<'_>) -> bool {
         let Restorer { job, is_dry, .. } = self.restorer;
@@ -271,7 +275,8 @@ impl<'a, S: Site> Run<'a, S> {
         Ok(())
     }
 
-    /// Even a run that is refused keeps what it was told, since the next may not be told again.
+    /// Saves the flags and the known old members in the directory's record. Even a refused run does so, because
+    /// the operator may not repeat the flags next time.
     fn remember(&self, facts: &Facts, plan: &Plan<'_>) -> Result<(), Error> {
         let job = self.restorer.job;
         if self.restorer.is_dry {
@@ -302,7 +307,7 @@ impl<'a, S: Site> Run<'a, S> {
         })
     }
 
-    /// A refusal once the hosts have been looked at.
+    /// Builds a refusal after a survey. What the survey has revealed is still saved and reported.
     fn refuse(&self, mut problems: Vec<Problem>, facts: &Facts) -> Stop {
         let seen = plan::despite_refusal(self.restorer.job, facts);
         let unsaved = self.remember(facts, &seen).err();
@@ -330,7 +335,8 @@ async fn check_health(tools: &Tools, job: &Job, wait: Duration) -> Result<(), Er
     Ok(())
 }
 
-/// A mistyped `--ignore-disk` would leave the real host's disk among the sources.
+/// Fails if `--ignore-disk` or `--switched-off` names an unknown host. A mistyped `--ignore-disk` would leave
+/// the real host's disk among the sources.
 fn check_named_hosts(job: &Job, facts: &Facts) -> Result<(), Stop> {
     let hosts: Vec<_> = facts.hosts.keys().map(String::as_str).collect();
     let mut ignored = job

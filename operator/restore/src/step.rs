@@ -1,4 +1,4 @@
-//! The steps of a restore, and how they read.
+//! The steps of a restore, and their descriptions for the operator.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub(crate) enum Action {
     Delete,
     Clients,
     Repair,
-    /// Moves a node of the restore away.
+    /// Stops a node of the new cluster, and moves its files away, when the restore is taken back.
     Withdraw,
     PutBack,
 }

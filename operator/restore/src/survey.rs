@@ -1,4 +1,7 @@
-//! Gathers the facts. It follows the members that the sources name, wherever the directory has them.
+//! Gathers the facts for a restore.
+//!
+//! The directory may not know every old node. So the survey also visits the hosts of all members that the
+//! sources name, until it learns of no further one.
 
 use crate::facts::{Facts, Host, Progress};
 use crate::job::Job;
@@ -28,7 +31,7 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
     let mut due: Vec<_> = new_hosts.chain(job.former_hosts.clone()).collect();
     let mut asked = BTreeSet::new();
     while !due.is_empty() {
-        // One at a time, because `ssh` may ask about a host key.
+        // The hosts are asked one at a time, because `ssh` may ask the operator about a host key.
         for name in due {
             if asked.insert(name.clone())
                 && let Some(host) = examine(site, job, &name).await.transpose()
@@ -73,7 +76,7 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
     Ok(facts)
 }
 
-/// Fails unless the first node of the new cluster answers, and knows a leader.
+/// Asks the new cluster how far it has come. Fails unless its first node answers, and knows a leader.
 pub(crate) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
     let client = tools.client.only(&job.first().url);
     let status = admin::status(&client).await?;
@@ -101,7 +104,7 @@ pub(crate) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
     })
 }
 
-/// There are none for a name that cannot be resolved.
+/// The id of the cluster at the client's endpoint. It is `None` if nothing answers, or the name cannot be resolved.
 async fn cluster_at(client: &ClusterClient) -> Option<ClusterId> {
     admin::endpoints(client).await.pop()?.cluster?.parse().ok()
 }

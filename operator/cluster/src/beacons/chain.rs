@@ -1,4 +1,6 @@
-//! The cluster's chain and time, and what beacon nodes say about that chain.
+//! Checks beacon nodes against the cluster's chain and clock, and reads the justified epoch from them.
+//!
+//! That epoch becomes the source of a floor, so it must not come from a beacon node that lags or follows another chain.
 
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::{now_ms, unix_ms};
@@ -26,7 +28,8 @@ impl Chain {
             network.genesis_validators_root().zip(network.clock())
         };
         let (known, cluster_ahead_ms) = if client.has_threshold_keys() {
-            // The holders check this machine's clock.
+            // With threshold keys, this machine's clock is used as it is, because the holders check it against
+            // their own.
             let known = cross_check::fact(client, read).await?;
             (
                 known.despite_doubts("if only one node answers, no holder gets an order"),
@@ -34,7 +37,7 @@ impl Chain {
             )
         } else {
             let answer = client.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
-            // The header has whole seconds, so a smaller difference means nothing.
+            // The `Date` header has whole seconds, so a difference of up to a second means nothing.
             let ahead_ms = answered_at(&answer)
                 .map(|date| unix_ms(date).cast_signed() + 500 - now_ms().cast_signed())
                 .filter(|ahead_ms| ahead_ms.abs() > 1_000);
@@ -87,7 +90,7 @@ impl Chain {
         Ok(is_stalled.then_some(justified))
     }
 
-    /// The source for a floor that is set now.
+    /// The source epoch for a floor that is set now.
     pub(super) async fn justified(&self, nodes: &[BeaconNode]) -> Result<Epoch> {
         let (justified, is_stalled) = self.highest_justified(nodes).await?;
         if is_stalled {

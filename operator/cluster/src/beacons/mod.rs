@@ -1,5 +1,6 @@
-//! Reads the justified epoch from beacon nodes, for the source of a floor. Whether a key signs elsewhere
-//! is for the cluster's nodes to ask.
+//! Reads the justified epoch from beacon nodes, to be the source epoch of a floor.
+//!
+//! This module does not ask whether a key signs elsewhere. The cluster's nodes do that, for doppelganger protection.
 
 mod chain;
 
@@ -45,7 +46,7 @@ impl Beacons {
         self.0.is_some()
     }
 
-    /// The source for a floor that is set now.
+    /// The source epoch for a floor that is set now, or `None` without beacon nodes.
     pub async fn justified(&self) -> Result<Option<Epoch>> {
         let Some((chain, nodes)) = &self.0 else {
             return Ok(None);

@@ -1,4 +1,6 @@
-//! Checks one node's report against the other nodes, and against the holders key by key.
+//! Checks one node's status report against the other nodes, and against the holders key by key.
+//!
+//! With threshold keys no single host is trusted, so one node's report is not enough to allow a restart.
 
 use consigner_base::error::one_line;
 use consigner_client::cross_check::{self, ListedHost, View};
@@ -24,7 +26,8 @@ pub(super) fn are_nodes_healthy(status: &ClusterStatus) -> bool {
             .is_none_or(|holder| holder.spare() > 0)
 }
 
-/// What a healthy report lacks, the worst first. Anything above a notice forbids a restart.
+/// Returns the problems that the other nodes and the holders show in a report that looks healthy, the worst
+/// first. Any finding above a notice forbids a restart.
 pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec<Finding> {
     if !client.has_threshold_keys() {
         return Vec::new();
@@ -56,7 +59,8 @@ pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec
             findings.extend(find_longer_wait(client, status).await);
             findings
         }
-        // A member may have forged the policy, to hide the keys that the log lacks.
+        // A refusal is only a notice unless holders have keys that the log lacks. In that case a member may
+        // have forged the policy to hide them.
         Err(error) if error.is_forbidden() && !has_strays => {
             vec![unchecked(Level::Notice, one_line(&error))]
         }
@@ -77,8 +81,9 @@ fn key_counts(status: &ClusterStatus) -> Vec<impl PartialEq + use<>> {
 }
 
 fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
-    // A host learns of a new administrator by a restart, and a new one is listed before it runs.
-    // Neither may forbid that restart.
+    // A holder accepts a new administrator only after a restart, and a new holder is listed before it runs.
+    // Neither may forbid a restart, so a node counts as silent only if its holder is listed and has not refused
+    // this administrator.
     let hosts = view.hosts();
     let not_asked = status
         .reports()

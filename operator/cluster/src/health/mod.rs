@@ -1,4 +1,4 @@
-//! Asks a cluster whether it is healthy enough for a restart.
+//! Fetches a cluster's status, and judges whether the cluster is healthy enough for a node to restart.
 
 mod holders;
 
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// How often to ask again while waiting, or watching.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the members report, and what the other hosts say to that.
+/// The members' reports, with the findings of checking them against the other hosts.
 #[derive(serde::Serialize)]
 pub struct Status {
     #[serde(flatten)]
@@ -22,16 +22,16 @@ pub struct Status {
     /// Which cluster answers at each endpoint.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<Endpoint>,
-    /// Absent if it was not fetched; included in JSON only with `--watch`.
+    /// The overview of the status page, if it was fetched. JSON output includes it only with `--watch`.
     #[serde(flatten)]
     pub overview: Option<Overview>,
-    /// What only the holders of threshold keys have told.
+    /// The findings that come from checking the report with the holders of threshold keys.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub holder_findings: Vec<Finding>,
 }
 
 impl Status {
-    /// The name and the host of each member. For a silent one, only the overview has them.
+    /// The name and the host of each member. Those of a silent member are known only from the overview.
     pub fn hosts(&self) -> BTreeMap<u64, [&str; 2]> {
         let rows = self.overview.iter().flat_map(|overview| &overview.members);
         let known = rows.filter_map(|row| Some((row.id, [row.name.as_str(), row.host.as_ref()?])));
@@ -52,7 +52,7 @@ impl Status {
                 .filter(|finding| finding.level > Level::Notice)
             {
                 let verdict = &mut overview.verdict;
-                // The nodes' summary says how many of them may fail, whatever else is wrong.
+                // Replace the nodes' summary, which would still say how many nodes may fail.
                 "The holders do not confirm the nodes' report, so stop no node yet."
                     .clone_into(&mut verdict.summary);
                 if worst.level >= verdict.level {
@@ -94,7 +94,8 @@ pub async fn poll_until_healthy(
         } else {
             fetch_status(client).await
         };
-        // The holders cannot make an unhealthy status healthy, and a silent one would delay it.
+        // Ask the holders only about a healthy status. They cannot improve an unhealthy one, and a silent
+        // holder would delay it.
         if let Ok(status) = &mut fetched
             && is_healthy(status)
         {

@@ -1,5 +1,6 @@
-//! What a change of members owes to threshold keys: enough holders remain, and new ones learn of
-//! deletions.
+//! The parts of a change of members that concern threshold keys.
+//!
+//! Enough holders must remain to sign with each key, and a new holder must learn which keys were deleted.
 
 use crate::{Notice, Notify};
 use consigner_base::error::{Context as _, Result};
@@ -36,7 +37,8 @@ enum TooFewHolders {
     },
 }
 
-/// Call this once a node has joined. A failure is only a notice, because the repair does the same.
+/// Tells the holders of the deleted keys after a node has joined. A failure is only a notice, because the next
+/// repair does the same.
 pub(super) async fn pass_on_deletions(client: &ClusterClient, notify: Notify<'_>) {
     let passing =
         async { Result::<()>::Ok(View::take(client, &[]).await?.pass_on_deletions().await?) };
@@ -47,7 +49,7 @@ pub(super) async fn pass_on_deletions(client: &ClusterClient, notify: Notify<'_>
     }
 }
 
-/// Asks the holders themselves whether enough of them remain without this member.
+/// Asks the holders themselves whether enough of them remain without the member `leaving`.
 pub(super) async fn check_enough_remain(
     client: &ClusterClient,
     leaving: u64,

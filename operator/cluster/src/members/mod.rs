@@ -22,12 +22,12 @@ pub enum Change {
     Promote(PromoteMembers),
     Move(MoveMember),
     Remove(u64),
-    /// Without an id, to the voter with the longest log.
+    /// Hands leadership to this voter or, without an id, to the voter with the longest log.
     TransferLeader(Option<u64>),
 }
 
 impl Change {
-    /// Promotes these learners in one step, because two voters survive no failure.
+    /// Promotes these learners in one step, because a cluster of two voters survives no failure.
     pub fn promotion(ids: &[u64], catch_up: Duration) -> Self {
         let id = match ids {
             [id] => MemberIds::One(*id),
@@ -106,7 +106,7 @@ pub async fn create_join_token(
 
     let text = format!("{}\n", created.token.0);
     if let Err(error) = durable::create(file, text.as_bytes(), durable::SECRET) {
-        // Nobody has the secret, so the token is useless. One that cannot be revoked expires.
+        // The token could not be saved, so revoke it. If that fails too, it expires unused.
         let _best_effort = revoke_join_token(client, &created.id).await;
         return Err(failed(format!("{}: {error}", file.display())));
     }

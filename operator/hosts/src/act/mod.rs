@@ -35,7 +35,7 @@ pub struct Actor<'a> {
     pub goal: &'a Goal,
     pub options: &'a Options,
     pub facts: &'a Facts,
-    /// What the steps have left for the operator.
+    /// Receives the remarks that the steps have for the operator.
     pub notes: &'a mut Vec<Remark>,
 }
 
@@ -128,7 +128,7 @@ impl Actor<'_> {
             *settings = merged.as_bytes();
         }
 
-        // A node watches its files, and the timer reads them for each backup.
+        // Only a sidecar and HAProxy need a signal. A node watches its files, and the timer reads them for each backup.
         let needs_signal = found.state == State::Running
             && matches!(service, Service::Sidecar(_) | Service::Balancer);
         let task = if needs_signal {
@@ -142,7 +142,7 @@ impl Actor<'_> {
     }
 
     async fn set_aside(&self, id: u64, former: Option<u64>) -> Result<()> {
-        // If the cluster refuses the new id, the old node must still run.
+        // Ask for the join token first, so that the old node keeps running if the cluster refuses the new id.
         self.tools.make_token(self.goal, id).await?;
         self.await_cluster(|cluster| {
             self.relevant(cluster)
@@ -158,7 +158,8 @@ impl Actor<'_> {
     async fn install(&self, id: u64) -> Result<()> {
         let node = &Service::Node(id);
         let host = self.goal.host_of(id);
-        // Only the program tells whether the TPM works, and it may have come since the plan.
+        // Look at the host again. Testing the TPM needs the program, which may have been installed since the
+        // plan was made.
         let found = look_at(&self.tools.login, self.goal, host, node).await?;
         let sealed = match Keeping::of(&found) {
             Keeping::Sealed => key_files(self.goal, id, &found),
@@ -192,7 +193,8 @@ impl Actor<'_> {
             .map(drop)
     }
 
-    /// Its host is often lost, so this is tried only once.
+    /// Stops the dismissed node `id` for good. Its host is often lost, so this is tried only once, and a
+    /// failure is only a remark.
     async fn dismiss(&mut self, id: u64, host: &str) {
         let login = self.tools.login.without_password();
         let stop = async {
@@ -274,7 +276,8 @@ impl Actor<'_> {
         retry(self.tools.wait, |_| true, ask).await
     }
 
-    /// What a change of members must preserve.
+    /// The capacity that a change of members must preserve. It omits the holders if the operator allows too few
+    /// of them.
     fn relevant(&self, cluster: &Cluster) -> Capacity {
         let mut capacity = cluster.capacity.clone();
         if self.options.allow_too_few_holders {
@@ -314,7 +317,8 @@ impl Actor<'_> {
         self.put_sealed(service, task, files, &[]).await
     }
 
-    /// The files named in `sealed` never reach the disk as they are.
+    /// Sends `files` and the directory's revisions to the script's `task`. The host seals the files named in
+    /// `sealed` with its TPM before they reach its disk.
     async fn put_sealed(
         &self,
         service: &Service,
@@ -324,16 +328,17 @@ impl Actor<'_> {
     ) -> Result<()> {
         let name = service.own_file(revisions::FILE);
         let revisions = self.goal.revisions.to_string();
-        // No file arrives before its revision, and going back to former settings keeps that.
+        // The revisions go first, so that no file arrives before its revision. `try` leaves them out, because a
+        // revert would take them back together with the settings.
         let mut all: Vec<_> = (task != "try")
             .then_some((name.as_str(), revisions.as_bytes()))
             .into_iter()
             .collect();
         all.extend(files);
-        // A host counts as installed once it has its settings.
+        // The settings go last, because a host counts as installed once it has them.
         all.sort_by_key(|(name, _)| *name == NODE_SETTINGS);
 
-        // The names are for the log of `sudo`.
+        // The script ignores the names among its arguments. They are passed so that the log of `sudo` shows them.
         let words: Vec<_> = [task]
             .into_iter()
             .chain(all.iter().map(|(name, _)| *name))
@@ -361,7 +366,7 @@ fn access(service: &Service, name: &str) -> String {
     format!("{owner} {user} {mode}")
 }
 
-/// The input of the script's `receive`.
+/// Encodes files as the input of `receive` in `service.sh`.
 fn pack(entries: &[Entry<'_>]) -> Zeroizing<Vec<u8>> {
     let mut files = Vec::new();
     for Entry {

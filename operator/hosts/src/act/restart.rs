@@ -1,4 +1,8 @@
 //! Restarts one node, and gives it its former settings again if it does not come back.
+//!
+//! The script's task `try` installs the new files and keeps the former ones, `revert` brings those back, and
+//! `confirm` ends the trial. Until then the host reports the change as unconfirmed, so the next run finishes an
+//! interrupted restart.
 
 use super::{Actor, NOT_SPARE, seal_spare_copies};
 use crate::cluster::Cluster;
@@ -19,7 +23,7 @@ const STEADY_TIME: Duration = Duration::from_secs(2);
 /// What has worked before a restart, and must work after it.
 struct Before<'a> {
     cluster: Cluster,
-    /// The sidecars that the node has served. A setting can shut out these alone.
+    /// The sidecars that the node has served. A new setting can lock them out while the node otherwise looks healthy.
     callers: Vec<&'a Service>,
 }
 
@@ -38,7 +42,8 @@ impl Actor<'_> {
         let with_keyholder = Self::changes_keyholder(found, delivery);
         let mut files = self.contents(node, &delivery.files);
 
-        // Only the program tells which settings it takes, and a package may have come since the plan.
+        // The accepted settings depend on the installed program, which an earlier step may have replaced since
+        // the plan was made.
         let cannot_hold_keys = if self.options.package.is_some() {
             let host = self.goal.host_of(id);
             let now = look_at(&self.tools.login, self.goal, host, node).await?;
@@ -96,7 +101,8 @@ impl Actor<'_> {
         Err(Error::new(report))
     }
 
-    /// The cluster is asked last, so that its answer is fresh when the node stops.
+    /// Checks the new configuration, records what works now, and waits until the node may stop. The cluster is
+    /// asked last, so that its answer is fresh when the node stops.
     async fn prepare(&self, id: u64, waiver: Option<Waiver>) -> Result<Before<'_>> {
         self.task(&Service::Node(id), &["check-node"]).await?;
 
@@ -120,7 +126,8 @@ impl Actor<'_> {
         Ok(Before { cluster, callers })
     }
 
-    /// If an interrupted run may have given the node its new settings already, the others are asked too.
+    /// Whether node `id` serves `sidecar`. If an interrupted run may have given the node its new settings
+    /// already, it is enough that any node does.
     async fn is_admitted(&self, sidecar: &Service, id: u64) -> bool {
         let is_unconfirmed = self
             .found(&Service::Node(id))
@@ -146,7 +153,8 @@ impl Actor<'_> {
         result
     }
 
-    /// The node's folder comes last, because it tells the next run that something is unconfirmed.
+    /// Runs `task`, which is `revert` or `confirm`, on the files of the keyholder and of the node. The node's
+    /// folder comes last, because it tells the next run that a change is unconfirmed.
     async fn end_trial(&self, node: &Service, task: &str, with_keyholder: bool) -> Result<()> {
         if with_keyholder {
             self.task(node, &["keyholder", task]).await?;

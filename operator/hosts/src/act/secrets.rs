@@ -1,4 +1,6 @@
-//! Seals and erases the secrets on a host. Earlier steps may have moved them, so each looks again.
+//! Seals and erases the secrets on a host.
+//!
+//! Earlier steps may have moved the files, so these steps survey the host again and do not rely on the plan's facts.
 
 use super::{Actor, Entry, pack};
 use crate::facts::Found;
@@ -18,7 +20,7 @@ pub async fn seal_spare_copies(login: &Login, goal: &Goal, host: &str) -> Result
     dispose(login, host, &spare_copies(goal, &found)).await
 }
 
-/// All nodes have the same folders.
+/// Stands for whichever node a host has. The id does not matter, because all nodes use the same folders.
 const ANY_NODE: Service = Service::Node(0);
 
 async fn dispose(login: &Login, host: &str, files: &[(Disposal, String)]) -> Result<()> {
@@ -37,7 +39,7 @@ async fn dispose(login: &Login, host: &str, files: &[(Disposal, String)]) -> Res
 }
 
 impl Actor<'_> {
-    /// `task` is `put` or `try`.
+    /// Sends the delivery's master key, if any, to a keyholder that has its own unit. `task` is `put` or `try`.
     pub(super) async fn give_keyholder_key(
         &self,
         node: &Service,
@@ -65,7 +67,9 @@ impl Actor<'_> {
             || found.stored.keys().any(|path| path.starts_with(&former))
     }
 
-    /// Its host is often lost, so this is tried only once.
+    /// Erases the secrets of node `id` once the cluster confirms that the node has left, and that the others can sign.
+    ///
+    /// The host is often lost, so the erasure is tried only once, and its failure is only a remark.
     pub(super) async fn erase(&mut self, id: u64, host: &str) -> Result<()> {
         self.await_cluster(|cluster| {
             if cluster.leader.is_none() || cluster.members.contains_key(&id) {
@@ -92,7 +96,7 @@ impl Actor<'_> {
         Ok(())
     }
 
-    /// Returns what was kept.
+    /// Stops the node and erases its secrets. Returns the files that were kept because they may be the only copy.
     async fn erase_files(&self, id: u64, host: &str) -> Result<Vec<String>> {
         let goal = self.goal;
         let wary = self.tools.login.without_password();
@@ -118,7 +122,7 @@ impl Actor<'_> {
             .into_iter()
             .map(|path| (Disposal::Erase, path));
         dispose(login, host, &files.collect::<Vec<_>>()).await?;
-        // Last, because a repeated run knows the node by its settings.
+        // The remaining files are moved last, because a repeated run recognizes the node by its settings.
         if erasure.is_installed {
             login.set_aside(goal, host, "").await?;
             login

@@ -7,8 +7,8 @@ use crate::findings::{BackupObstacle, Remark};
 use consigner_directory::goal::{BACKUP_PASSPHRASE, Service, Target};
 
 impl Planner<'_> {
-    /// Whether the directory's timer may take the folder: it is empty, or has what this directory
-    /// has installed for an administrator that is retired by now.
+    /// Whether the directory's backup timer may take over the timer's folder. It may if the folder is unused,
+    /// or was set up by this directory for an administrator who has since been retired.
     pub(super) fn is_free_for_timer(&self, service: &Service, found: &Found) -> bool {
         if !found.has("cert.pem") {
             return found
@@ -21,7 +21,7 @@ impl Planner<'_> {
         !has_active_admin && cluster.is_some_and(|id| self.is_our_cluster(&id))
     }
 
-    /// It comes last, because the first backup needs the cluster.
+    /// Plans the first backup and the start of the timer. These come last, because a backup needs the cluster.
     pub(super) fn start_backups(&mut self) {
         let Some((service @ Service::BackupTimer(admin), target)) = self.goal.backup_timer() else {
             return;

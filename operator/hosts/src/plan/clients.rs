@@ -1,4 +1,4 @@
-//! The steps for what calls the nodes: sidecars, HAProxy and the backup timer.
+//! Plans the steps for the nodes' clients: sidecars, HAProxy and the backup timer.
 
 use super::files::Differences;
 use super::{Action, Planner};
@@ -25,15 +25,16 @@ impl Planner<'_> {
         }
     }
 
-    /// Until a node of the directory is found or installed, its clients are left alone: they may be
-    /// signing through other nodes.
+    /// Whether a node of the directory exists, or is installed by the steps so far. Until then the clients are
+    /// left alone, because they may be signing through other nodes.
     pub(super) fn has_nodes(&self) -> bool {
         self.facts.cluster.leader.is_some()
             || !self.settled.is_empty()
             || !self.unsettled_nodes().is_empty()
     }
 
-    /// They come last, and keep their program while a node has not got the new one.
+    /// Plans the upgrade of the sidecars. They are upgraded after the nodes, and not at all while a node may
+    /// still be out of date.
     pub(super) fn upgrade_sidecars(&mut self) {
         if self.options.scope != Scope::All || self.plan.misses_settings {
             return;
@@ -78,7 +79,7 @@ impl Planner<'_> {
             return self.plan.left.push(remark);
         }
 
-        // A sidecar keeps to its first cluster for as long as it runs.
+        // A running sidecar stays with the cluster that it first met, so it must restart if its profile names another.
         let is_current =
             found.text(STARTED_FOR).lines().next() == target.text(PROFILE).lines().next();
         let was_stopped = found.state == State::Stopped && found.has(STARTED_FOR);

@@ -1,5 +1,7 @@
-//! Which files a node that has left loses on its host. What may exist nowhere else stays: the audit
-//! log, the archive, a lost cluster's history, and any file that the directory does not have.
+//! Decides which files are erased from the host of a node that has left the cluster.
+//!
+//! Its secrets are erased, but whatever may exist nowhere else stays: the audit log, the archive, a lost
+//! cluster's history, and any file that the directory does not have.
 
 use super::sealing::has_key_name;
 use crate::facts::Found;
@@ -16,15 +18,15 @@ const KEYHOLDER_DATA: &str = "/var/lib/consigner-keyholder";
 /// The folders of a data directory that hold the replicated state, and so the sealed keys.
 const STATE: [&str; 4] = ["log/", "snapshots/", "state/", "restoring/"];
 
-/// How the names of the host's own credentials begin.
+/// The prefixes of the names of the files that hold the host's own credentials.
 const CREDENTIALS: [&str; 3] = ["environment", "vault-token", "join-token"];
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Erasure {
-    /// Whether the node still has the host. Otherwise only its files are there, or nothing.
+    /// Whether the node is still installed on the host. If not, at most the files that were set aside remain.
     pub is_installed: bool,
     pub files: Vec<String>,
-    /// What may be secret, but may also be the only copy.
+    /// The files and folders that stay although they may be secret, because they may be the only copy.
     pub kept: BTreeSet<String>,
 }
 
@@ -75,7 +77,7 @@ impl Erasure {
         }
     }
 
-    /// `rest` is the path within the folder of former nodes.
+    /// Decides on a file of a node that was set aside. `rest` is its path within `OLD_FILES`.
     fn add_former(&mut self, goal: &Goal, found: &Found, path: &str, rest: &str) {
         let Some((folder, part, name)) = split_former(rest) else {
             return;
@@ -92,7 +94,7 @@ impl Erasure {
             return;
         }
 
-        // The restore may not have read this disk.
+        // A lost cluster's history is kept, because the restore may not have read this disk.
         let is_history = part == Part::Data && STATE.iter().any(|prefix| name.starts_with(prefix));
         let is_known_key = goal.master_key(&found.stored[path]).is_some();
         if has_left || is_known_key || (is_lost && !is_history) {
@@ -130,7 +132,8 @@ fn fate(goal: &Goal, found: &Found, path: &str, name: &str, part: Part) -> Fate 
     if let Some((key, _)) = name.split_once(tpm::SUFFIX) {
         let opened = path.strip_suffix(tpm::SUFFIX);
         let opened = opened.filter(|file| !found.is_locked_out(file));
-        // A key is sealed only if the directory has it, and `init` never changes one.
+        // A sealed file that cannot be opened is judged by its name. That is enough, because a key is sealed
+        // only if the directory has it, and `init` never changes a key.
         let is_known = match opened.and_then(|file| found.sealed.get(file)) {
             Some(content) => goal.master_key(content).is_some(),
             None => goal

@@ -1,4 +1,7 @@
-//! Which files of a service differ from the directory's, and whether they take a restart.
+//! Finds the files of a service that differ from the directory's.
+//!
+//! A service loads some files while it runs, and others only at its start, so each difference is delivered
+//! either at once or with a restart.
 
 use super::Delivery;
 use crate::facts::Found;
@@ -26,7 +29,7 @@ impl Differences {
 
             let delivery = match file.kind {
                 FileKind::ReadAtStart if found.has(name) => &mut differences.with_restart,
-                // An empty one is replaced, because a power cut during an installation can leave it so.
+                // An empty file is replaced, because a power cut during an installation can leave one behind.
                 FileKind::InstalledOnce if !found.has_content(name, b"") => continue,
                 FileKind::Irreplaceable if found.has(name) && !found.has_content(name, b"") => {
                     continue;
@@ -46,7 +49,8 @@ impl Differences {
         self.with_restart.files.retain(|file| file != name);
     }
 
-    /// For a node that keeps a program which refuses the settings of doppelganger protection.
+    /// Drops the changes that add settings of doppelganger protection, for a node whose program is too old to
+    /// accept them.
     pub fn leave_out_protection(&mut self) {
         let delivery = &mut self.with_restart;
         delivery

@@ -1,4 +1,6 @@
-//! Refuses a directory that is outdated, or that belongs to other machines than these.
+//! The checks that precede all steps. They refuse a directory that is outdated, or that belongs to other machines.
+//!
+//! An outdated copy could bring back a revoked certificate, or take away a master key.
 
 use super::Planner;
 use crate::facts::Found;
@@ -42,7 +44,8 @@ impl Planner<'_> {
         self.check_protection_is_chosen()
     }
 
-    /// Otherwise the upgraded cluster would surprise its operator by refusing the next import.
+    /// Refuses an upgrade until the operator has chosen for or against doppelganger protection. Without that
+    /// choice, the upgraded cluster would refuse the next import.
     fn check_protection_is_chosen(&self) -> Result<(), Refusal> {
         let mut nodes = self
             .goal
@@ -66,7 +69,7 @@ impl Planner<'_> {
             return !target.is_optional && self.is_free_for_timer(service, found);
         }
 
-        // A restore keeps all keys, so those decide only where no cluster is named.
+        // A restore keeps the clients' TLS keys, so the files are compared only if they name no cluster.
         if let Some(cluster) = found.cluster_of_client(service) {
             return self.is_our_cluster(&cluster);
         }
@@ -163,8 +166,8 @@ impl Planner<'_> {
     }
 }
 
-/// A certificate or a revocation list that was issued after the directory's. A machine that was set up by
-/// other means than `apply` records no revision, so these dates are the only evidence there.
+/// Finds a certificate or a revocation list on the machine that was issued after the directory's. A machine
+/// that was set up without `apply` records no revision, so these dates are the only evidence there.
 fn newer_file<'a>(target: &Target, found: &'a Found) -> Option<&'a String> {
     found.texts.keys().find(|name| {
         let installed = last_issued(found.text(name).as_bytes());

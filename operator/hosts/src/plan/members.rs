@@ -1,4 +1,6 @@
-//! The steps that form a cluster and change its members.
+//! Plans the steps that form a cluster and change its members.
+//!
+//! A member leaves only if the directory dismisses it, and if the remaining members can still sign.
 
 use super::{Action, Planner};
 use crate::findings::{NotFormed, Refusal, Remark};
@@ -11,7 +13,8 @@ use consigner_safety::threshold::threshold;
 use std::collections::BTreeSet;
 
 impl Planner<'_> {
-    /// Returns whether the plan forms a cluster.
+    /// Plans the installation of the first nodes and the forming of their cluster, if that is due. Returns
+    /// whether it is.
     pub(super) fn form_cluster(&mut self) -> Result<bool, Refusal> {
         let goal = self.goal;
         let cluster = &self.facts.cluster;
@@ -34,7 +37,7 @@ impl Planner<'_> {
             })
             .collect();
         if !hosts::may_form(goal.formation, self.options.form, &founders) {
-            // Nodes whose certificates have expired say nothing until they have their new files.
+            // A silent node may only have an expired certificate, so go on and give it its new files.
             if founders.contains(&Founder::Silent) {
                 return Ok(false);
             }
@@ -100,7 +103,7 @@ impl Planner<'_> {
         let mut joining: Vec<_> = nodes
             .filter(|node| !self.capacity.voters.contains(&node.id))
             .collect();
-        // Each replacement of a dead node makes the next change safer.
+        // Dead nodes are replaced first, because each such replacement makes the next change safer.
         joining.sort_by_key(|node| {
             self.predecessor(node)
                 .is_none_or(|old| cluster.is_ready(old))
@@ -126,7 +129,7 @@ impl Planner<'_> {
             self.on_cluster(Action::Replace { old, new: node.id });
         }
 
-        // In one step, because two voters survive no failure.
+        // All learners are promoted in one step, because a cluster of two voters survives no failure.
         if !learners.is_empty() {
             self.capacity.voters.extend(&learners);
             self.on_cluster(Action::Promote(learners));
@@ -150,7 +153,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Only once the others are known to have all that these nodes had.
+    /// Plans the erasure of the former nodes' secrets. It waits until the remaining members can sign with every
+    /// key, and no repair is outstanding.
     pub(super) fn erase_nodes(&mut self) {
         if !self.changes_members() {
             return;
@@ -223,7 +227,8 @@ impl Planner<'_> {
         self.options.scope.has_joins() && self.facts.cluster.leader.is_some()
     }
 
-    /// A member that the directory merely lacks is never removed.
+    /// Refuses a change of members that is unsafe now, or that does not fit the cluster's present members. A
+    /// member that the directory merely lacks is never removed.
     fn check_members(&self) -> Result<(), Refusal> {
         let goal = self.goal;
         let members = &self.facts.cluster.members;
@@ -244,7 +249,8 @@ impl Planner<'_> {
         if has_joins && goal.nodes.len() > VOTERS_MAX {
             return Err(Refusal::TooManyNodes);
         }
-        // Only the restore gives a holder the watermarks of its old disk.
+        // Joins are left to an unfinished restore, because only the restore gives a holder the watermarks of
+        // its old disk.
         if has_joins && goal.is_restore_unfinished && self.options.scope == Scope::All {
             return Err(Refusal::RestoreUnfinished);
         }
@@ -260,7 +266,7 @@ impl Planner<'_> {
         replaced.find(|id| self.capacity.voters.contains(id))
     }
 
-    /// The dismissed members that no step has taken out yet, those that do not serve first.
+    /// The dismissed members that no step has taken out yet. Members that do not serve come first.
     fn leaving_members(&self) -> Vec<u64> {
         let cluster = &self.facts.cluster;
         let mut leaving: Vec<_> = self.goal.dismissed.keys().copied().collect();
@@ -363,7 +369,8 @@ impl Planner<'_> {
         }
     }
 
-    /// The nodes read their allowlists only when they start.
+    /// Restarts each serving node whose installed allowlist lacks the newcomer's address, because a node reads
+    /// that list only at its start.
     fn extend_allowlists(&mut self, newcomer: &Node) -> Result<(), Refusal> {
         let Some(address) = &newcomer.source_ip else {
             return Ok(());

@@ -1,4 +1,7 @@
-//! Turns the directory and the facts into steps, or into a refusal. Nothing here does any I/O.
+//! The planner, which compares the goal with the facts, and returns steps or a refusal.
+//!
+//! It does no I/O, so tests can run it against simulated machines. As it adds steps, it tracks what the cluster
+//! will be able to do after them, and checks each further step against that.
 
 mod backups;
 mod clients;
@@ -24,9 +27,9 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
-    /// In the order in which they are taken.
+    /// The steps, in the sequence in which they are taken.
     pub steps: Vec<Step>,
-    /// What cannot be done now.
+    /// The work that remains, because this run cannot do it.
     pub left: Vec<Remark>,
     /// What the operator should know, but is not this run's job.
     pub notes: Vec<Remark>,
@@ -36,7 +39,8 @@ pub struct Plan {
     pub misses_settings: bool,
 }
 
-/// A change of members that has to wait must not hold up a revocation.
+/// Marks the refusal of a change of members as one that still allows handing out files, because such a change
+/// must not hold up a revocation.
 fn offer_files(refusal: Refusal) -> Refusal {
     if refusal == Refusal::NoKeystores {
         return refusal;
@@ -47,7 +51,8 @@ fn offer_files(refusal: Refusal) -> Refusal {
 pub fn plan(goal: &Goal, options: &Options, facts: &Facts) -> Result<Plan, Refusal> {
     let mut planner = Planner::new(goal, options, facts);
     planner.check_machines()?;
-    // First, so that an outdated copy is refused even if this run is killed.
+    // Revisions are recorded first, so that the machines expose an outdated copy of the directory even if this
+    // run is killed.
     planner.record_revisions();
 
     if !planner.form_cluster()? {
@@ -70,7 +75,7 @@ pub fn plan(goal: &Goal, options: &Options, facts: &Facts) -> Result<Plan, Refus
     Ok(planner.plan)
 }
 
-/// Only the steps for the sidecars, HAProxy and the backup timer.
+/// Plans only the steps for the sidecars, HAProxy and the backup timer.
 pub fn for_clients(goal: &Goal, options: &Options, facts: &Facts) -> Plan {
     let mut planner = Planner::new(goal, options, facts);
     planner.update_clients();
@@ -84,7 +89,7 @@ struct Planner<'a> {
     facts: &'a Facts,
     /// What the cluster can do after the steps so far.
     capacity: Capacity,
-    /// The nodes that those steps have started with all their files.
+    /// The nodes that the steps so far start or restart with all their files.
     settled: BTreeSet<u64>,
     plan: Plan,
 }
@@ -111,7 +116,8 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// The services whose machines have answered, without the timers and optional ones of others.
+    /// The services whose machines have answered. Backup timers and optional services count only if they belong
+    /// to this directory.
     fn reached(&self) -> Vec<(&'a Service, &'a Target, &'a Found)> {
         let reached = self.goal.targets.iter().filter_map(|(service, target)| {
             let found = self.facts.services[service].as_ref().ok()?;
@@ -155,7 +161,8 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Several services can share a machine.
+    /// Plans the installation of the package if it is needed. Several services can share a machine, which gets
+    /// it only once.
     fn install_package(&mut self, service: &Service, found: &Found) {
         let host = &self.goal.targets[service].host;
         let is_planned = self.plan.steps.iter().any(|step| {

@@ -1,4 +1,6 @@
-//! The steps for nodes that stay: their files, and their restarts.
+//! Plans the steps for the nodes that stay in the cluster: their files, and their restarts.
+//!
+//! A node restarts only if the others can sign meanwhile, unless it is down anyway or the operator accepts a pause.
 
 use super::files::Differences;
 use super::sealing::Keeping;
@@ -18,7 +20,8 @@ impl<'a> Planner<'a> {
             .collect()
     }
 
-    /// A node that cannot start comes first, because the other steps may need it.
+    /// Restarts each failing node for which something has changed. This comes early, because the other steps
+    /// may need that node.
     pub(super) fn mend_failing_nodes(&mut self) {
         for (id, found) in self.unsettled_nodes() {
             if self.options.scope != Scope::Files
@@ -54,7 +57,8 @@ impl<'a> Planner<'a> {
     pub(super) fn restart_nodes(&mut self) {
         let mut due = self.unsettled_nodes();
         due.retain(|(id, found)| self.needs_restart(*id, found));
-        // Those that do not serve can be spared first. A leader that comes last hands over only once.
+        // Nodes that do not serve restart first, since the cluster can spare them. The leader comes last, so
+        // that leadership changes hands only once.
         let cluster = &self.facts.cluster;
         due.sort_by_key(|(id, found)| {
             (
@@ -88,7 +92,7 @@ impl<'a> Planner<'a> {
 
     /// Plans a restart, or says what is in its way.
     pub(super) fn restart(&mut self, id: u64, found: &Found) -> Result<(), RestartObstacle> {
-        // Whoever has stopped it may know that it must never run again.
+        // A stopped node stays stopped, because whoever stopped it may know that it must never run again.
         if found.state == State::Stopped {
             return Err(RestartObstacle::Stopped);
         }
@@ -162,7 +166,7 @@ impl<'a> Planner<'a> {
         };
         self.on(self.goal.host_of(id), restart);
         self.settled.insert(id);
-        // The run stops unless the node comes back.
+        // The later steps may count on this node, because they are not taken as planned unless it comes back.
         self.capacity.ready.insert(id);
     }
 
@@ -183,6 +187,7 @@ impl<'a> Planner<'a> {
             || (found.runs_old_program && !found.cannot_hold_keys)
     }
 
+    /// Whether node `id` lacks any of its files, or needs a restart.
     pub(super) fn has_news(&self, id: u64, found: &Found) -> bool {
         self.needs_restart(id, found) || !self.differences(id, found).at_once.is_empty()
     }
@@ -199,7 +204,7 @@ impl<'a> Planner<'a> {
         found.state == State::Failing && !self.facts.cluster.is_ready(id)
     }
 
-    /// Only a cluster with a leader knows its members.
+    /// Whether node `id` is a member, or might be. Without a leader, the members are not known for certain.
     fn may_be_member(&self, id: u64) -> bool {
         let cluster = &self.facts.cluster;
         cluster.leader.is_none() || cluster.members.contains_key(&id)

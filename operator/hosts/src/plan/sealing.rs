@@ -1,7 +1,7 @@
-//! Which master keys a host seals with its TPM, and when the plain ones go.
+//! Decides which master keys a host seals with its TPM, and when their plain copies are removed.
 //!
-//! A plain key goes only if the directory has the same. One that a unit reads goes like a former
-//! setting: after the node has come back without it.
+//! A plain key is removed only if the directory has the same key. If a systemd unit reads the key, the change
+//! is treated like a change of settings: the plain copy stays until the node has restarted without it.
 
 use super::files::Differences;
 use super::{Action, Delivery, Planner};
@@ -15,7 +15,7 @@ use consigner_directory::goal::{
 };
 use std::path::Path;
 
-/// With this file in its folder, the operator keeps a node's keys in plain files.
+/// The file that the operator puts into a node's folder to keep its master keys in plain files.
 const NO_TPM: &str = "no-tpm";
 
 /// How a host keeps its master keys.
@@ -23,7 +23,8 @@ const NO_TPM: &str = "no-tpm";
 pub(crate) enum Keeping {
     Sealed,
     Plain,
-    /// Its TPM has failed. That may pass, so the key does not return to the disk by itself.
+    /// The keys are sealed, and the TPM fails to unseal them. The failure may be temporary, so a run does not
+    /// fall back to plain files by itself.
     Stuck,
 }
 
@@ -52,7 +53,7 @@ impl Keeping {
     }
 }
 
-/// A step fails with this too, if the TPM has broken since the plan.
+/// The message for a host whose TPM has failed. A step uses it too, if the TPM has broken since the plan was made.
 pub fn why_stuck() -> String {
     format!(
         "its TPM does not work, so the node cannot open its master key at the next start. Mend the \
@@ -63,7 +64,7 @@ pub fn why_stuck() -> String {
 
 /// The files of a node that a host with a TPM gets only sealed.
 pub(crate) fn key_files(goal: &Goal, id: u64, found: &Found) -> Vec<String> {
-    // The name becomes that of a credential, and a word in a unit.
+    // Only simple names qualify, because the name is used for a systemd credential, and written into a unit file.
     let is_simple = |c: char| c.is_ascii_alphanumeric() || "./_-".contains(c);
     let files = goal.targets[&Service::Node(id)].files.iter();
     let keys = files.filter(|(name, file)| {
@@ -103,7 +104,7 @@ fn disposal(found: &Found, path: &str) -> Option<Disposal> {
     if file.starts_with(RESTORE_FILES) || (is_spare && is_former) {
         return Some(Disposal::Erase);
     }
-    // A restore that is taken back starts the former node from there.
+    // A former node's keys are sealed and not erased, because a restore that is taken back starts that node again.
     (is_spare || file.starts_with(OLD_FILES)).then_some(Disposal::Seal)
 }
 
@@ -145,7 +146,7 @@ impl Planner<'_> {
             } else if found.is_locked_out(&path)
                 || (keeping == Keeping::Plain && is_sealed && is_same)
             {
-                // A node that runs has the key already.
+                // No restart is needed, because a running node has the key in memory.
                 differences.remove(&name);
                 differences.at_once.files.push(name.clone());
             } else if keeping == Keeping::Sealed && is_plain && is_same && is_in_use(found, &path) {
@@ -161,7 +162,8 @@ impl Planner<'_> {
         self.compare_keyholder_key(found, keeping, differences);
     }
 
-    /// The operator has put this key there, so it stays the same key.
+    /// Plans the sealing or unsealing of the master key of a keyholder that has its own unit. The operator has
+    /// installed that key, so only its form changes, unless the TPM can no longer unseal it.
     fn compare_keyholder_key(&self, found: &Found, keeping: Keeping, all: &mut Differences) {
         let goal = self.goal;
         let key_in = |content: Option<&String>| goal.master_key(content?);
@@ -183,7 +185,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans what needs no restart, and reports each key that stays plain beside a TPM.
+    /// Plans the removal of the plain copies that nothing reads, and reports each key that stays plain although
+    /// the host has a TPM.
     pub(super) fn seal_spare_copies(&mut self, id: u64, found: &Found) {
         let goal = self.goal;
         let host = goal.host_of(id);

@@ -1,4 +1,4 @@
-//! The steps of a plan, and how they read.
+//! The steps of a plan, and their descriptions for the operator and for scripts.
 
 use crate::remote::OLD_FILES;
 use consigner_directory::goal::{KEYHOLDER_KEY, Service};
@@ -9,7 +9,7 @@ use std::fmt;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// `None` for an order to the cluster.
+    /// The host on which the step is taken, or `None` for a request to the cluster.
     pub host: Option<String>,
     pub action: Action,
 }
@@ -19,16 +19,16 @@ pub enum Action {
     /// Gives the machine the directory's revisions.
     Record(Service),
     Package(Service),
-    /// Files that need no restart. Of a node's configuration, only the list of exits is copied.
+    /// Copies files that need no restart. Of a node's configuration, only the list of exits is copied.
     Copy(Service, Delivery),
     Restart {
         id: u64,
         delivery: Delivery,
         has_new_program: bool,
-        /// Why the others need not be able to sign meanwhile.
+        /// Why the node may restart even if the others cannot sign meanwhile.
         waiver: Option<Waiver>,
     },
-    /// Clears the host of node `id`.
+    /// Makes room for node `id` on its host: stops the `former` node, and moves its files away.
     SetAside {
         id: u64,
         former: Option<u64>,
@@ -44,9 +44,9 @@ pub enum Action {
     Remove(u64),
     /// Stops a node that is no member any more.
     Dismiss(u64),
-    /// Erases the secrets of such a node.
+    /// Erases the secrets of a node that is no member any more.
     Erase(u64),
-    /// Takes these plain copies of master keys off the host of a node.
+    /// Seals or erases these plain copies of master keys on the host of a node.
     Seal(u64, Vec<String>),
     Repair,
     StartSidecar {
@@ -56,7 +56,7 @@ pub enum Action {
     ConfigureBalancer {
         is_new: bool,
     },
-    /// With the certificate of this administrator.
+    /// Takes a backup and starts the daily timer, with the certificate of the named administrator.
     StartBackups(String),
 }
 
@@ -73,7 +73,7 @@ pub struct Delivery {
     pub changes: Vec<Change>,
     /// The name of the master key that a keyholder with its own unit gets.
     pub keyholder_key: Option<String>,
-    /// Those of the files, and the keyholder's by its path, that the host seals with its TPM.
+    /// The files that the host seals with its TPM. The keyholder's key is listed by its full path.
     pub sealed: Vec<String>,
 }
 
@@ -149,7 +149,7 @@ impl Step {
         }
     }
 
-    /// Its name for scripts, and its sentence.
+    /// The step's name for scripts, and its description for the operator.
     fn describe(&self) -> (&'static str, String) {
         match &self.action {
             Action::Record(service) => ("record", format!("note the directory's revision for {service}")),

@@ -1,4 +1,4 @@
-//! Decides which keys are restored. A key that was deleted after its source was written may now
+//! Leaves deleted keys out of the restored state. A key that was deleted after its source was written may now
 //! sign elsewhere.
 
 use crate::problem::{Notice, Notify};

@@ -40,12 +40,12 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The flags of `consigner cluster restore` explain the fields.
+/// The sources and options of a restore. The flags of `consigner cluster restore` explain the fields.
 #[derive(Debug, Default)]
 pub struct Request {
-    /// The file of the configuration. Further files of the restore lie beside it.
+    /// The new node's configuration file. Further files of the restore lie beside it.
     pub config: PathBuf,
-    /// Each with the file of its passphrase.
+    /// The backup files, each with the file of its passphrase.
     pub backups: Vec<(PathBuf, PathBuf)>,
     pub survivors: Vec<PathBuf>,
     pub accept_digest_of: Vec<PathBuf>,
@@ -240,7 +240,8 @@ async fn reseal(config: &Config, combined: &Combined) -> JobResult<Resealed> {
 /// Sets the floor with the same state machine command as `cluster resume`, so that the same rules
 /// apply.
 fn apply_floor(state: &mut State, floor: Floor, wish: Wish) -> JobResult<()> {
-    // First, so that the keys are held. Older rules reject it, as a running cluster's would.
+    // Doppelganger protection is turned on first, so that the resume puts holds on the keys. Older rules reject
+    // that command, as they would in a running cluster.
     let mut commands = Vec::new();
     commands.extend(turns_on(wish, false, false).then_some(Command::SetProtection(true)));
     commands.push(Command::CorrectFloors(Correction {

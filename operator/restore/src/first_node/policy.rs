@@ -1,5 +1,7 @@
-//! Settles the restored policy. It admits no retired caller, and somebody can administer the new
-//! cluster: tokens are not restored, and the policy may admit only tokens.
+//! Settles the policy of the restored cluster.
+//!
+//! The policy must admit no retired caller, and must let somebody administer the new cluster. The latter needs
+//! a check, because tokens are not restored, and the old policy may admit only tokens.
 
 use crate::problem::{Notice, Notify};
 use consigner_base::bail;

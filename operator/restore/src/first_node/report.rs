@@ -20,7 +20,7 @@ pub struct RestoreReport {
     pub data_dir: PathBuf,
     pub config: PathBuf,
     pub keys: u64,
-    /// How many of them are threshold keys, if any are.
+    /// How many of the restored keys are threshold keys, if any are.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shared_keys: Option<NonZeroU64>,
     /// Keys that a source held and that were deleted since.

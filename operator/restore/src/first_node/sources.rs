@@ -75,7 +75,8 @@ pub(super) async fn read(
     combine(sources, records)
 }
 
-/// What `consigner restore` has found out beyond the sources, for the new cluster to look for.
+/// Reads the old clusters and peer addresses that `consigner restore` has saved beside `config`. The new
+/// cluster watches for these predecessors, in addition to those that the sources name.
 pub(super) fn read_predecessors(config: &Path) -> Result<Predecessors> {
     let file = config.with_file_name(PREDECESSORS_FILE);
     if !file.exists() {
