@@ -1,4 +1,5 @@
-//! Calls about the cluster as a whole, and about whole histories.
+//! Calls about the cluster as a whole: its identity, status and formation, and the export and import of its
+//! signing history. Each result is what one node says; see [`crate::cross_check`] for threshold keys.
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use bytes::Bytes;
@@ -103,8 +104,8 @@ pub async fn endpoints(client: &ClusterClient) -> Vec<Endpoint> {
         .collect()
 }
 
-/// Forms a cluster of these members. The endpoint must be one of them. 409 if there is a cluster
-/// already.
+/// Forms a cluster of these members. The endpoint must be one of them. Fails with status 409 if there is a
+/// cluster already.
 pub async fn initialise(
     client: &ClusterClient,
     members: &[InitMember],
@@ -119,7 +120,7 @@ pub async fn initialise(
         .await
 }
 
-/// The history of all validators, EIP-3076, as text.
+/// Exports the signing history of all validators as an interchange file (EIP-3076).
 pub async fn export(client: &ClusterClient) -> Result<Bytes, CallError> {
     Ok(client
         .get_json(path::HISTORY_EXPORT, LONG_TIMEOUT)

@@ -1,4 +1,5 @@
-//! Calls about the archive: its state on every node, and backfill.
+//! Calls about the archive, which the leader copies to Postgres: how far each node thinks that it has got,
+//! and the backfill of rows that the database lacks.
 
 use super::{CallError, ClusterClient, retry};
 use consigner_wire::{ArchiveView, BackfillReport, BackfillRequest, CursorView, path};
@@ -53,8 +54,8 @@ pub async fn furthest_cursor(client: &ClusterClient) -> Result<Option<CursorView
         .max_by_key(|cursor| cursor.index))
 }
 
-/// Has the leader refill the database; other nodes are skipped. 409 if a gap would have to be
-/// accepted, or if there is no database.
+/// Has the leader refill the archive's database; other nodes are skipped. Fails with status 409 if there is
+/// no database, or if a gap would remain and `accept_gap` is not set.
 pub async fn backfill(
     client: &ClusterClient,
     accept_gap: bool,

@@ -44,7 +44,7 @@ impl Contact {
         }
     }
 
-    /// Orders answers that are not final: the greatest is shown.
+    /// Ranks a response that is not final. If no endpoint gives a final one, the highest ranked is returned.
     pub(super) fn rank(self, status: StatusCode) -> impl Ord + Copy {
         let is_this_cluster = status != StatusCode::MISDIRECTED_REQUEST;
         (
@@ -107,8 +107,8 @@ impl ClusterClient {
             || matches!(error, CallError::Status { status, .. } if !contact.is_final(*status, false))
     }
 
-    /// A client for the first current endpoint that answers (or else the least stale one), with its
-    /// answer. For calls that must all go to one node.
+    /// Tries `call` on each endpoint in turn. Returns the answer of the first current node (or else of the
+    /// least stale one), and a client for that node alone, for further calls that must all go to one node.
     pub async fn first_to_answer<T>(
         &self,
         call: impl AsyncFn(&Self) -> Result<T, CallError>,

@@ -1,9 +1,10 @@
-//! How a job of the operator fails.
+//! The error type of the operator's jobs. It tells a wrong request from a failure, because only a failure
+//! is worth repeating.
 
 use consigner_base::error::Error;
 use std::fmt::{self, Display};
 
-/// Why a job has not been done. The text has a line for each problem, and names the way out.
+/// Why a job was not done. The text has a line for each problem, and says what to do about it.
 ///
 /// `?` converts any other error into [`Self::Failed`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +25,8 @@ pub fn failed(message: impl Display) -> JobError {
 }
 
 impl JobError {
-    /// For a job that is a step of another, whose own request was not at fault.
+    /// Converts this into a plain error. Use it when the job is a step of another job, so that a usage
+    /// error of the step is not blamed on the operator's request.
     pub fn into_error(self) -> Error {
         let (Self::Usage(message) | Self::Failed(message)) = self;
         Error::new(message)

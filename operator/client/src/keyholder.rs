@@ -1,4 +1,5 @@
-//! The operator's calls to keyholders, below `/admin/v1/keyholder`. Each goes to one node.
+//! Calls below `/admin/v1/keyholder`. Each node has its own keyholder, so a call must reach one particular
+//! node, even through a load balancer.
 
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, admin};
 use bytes::Bytes;
@@ -22,7 +23,7 @@ pub struct KeyholderEvidence {
     pub report: KeyholderReport,
 }
 
-/// Asks a node for its keyholder, with a new nonce.
+/// Asks a node for the report on its keyholder. A new nonce keeps it from replaying an old attestation.
 pub async fn show(node: &ClusterClient) -> Result<KeyholderEvidence, CallError> {
     let mut nonce = Root([0; Root::LENGTH]);
     getrandom::fill(&mut nonce.0)
@@ -65,7 +66,7 @@ pub(super) async fn post_parcels(
     }
 }
 
-/// One node of [`visit_all`].
+/// The result of [`visit_all`] for one node.
 #[derive(Debug)]
 pub struct Visit<T> {
     /// The node's id, if it is known.

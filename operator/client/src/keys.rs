@@ -1,4 +1,5 @@
-//! The operator's calls about keys, below `/admin/v1/keys`.
+//! Calls below `/admin/v1/keys`, which list, import, delete and rewrap keys. With threshold keys, imports
+//! and deletions go through the holders, because the log has no secret of such a key.
 
 use super::keyholder::post_parcels;
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
@@ -45,7 +46,7 @@ pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleRepor
 /// What the caller knows about the keys of an import.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ImportTerms<'a> {
-    /// What they have signed (EIP-3076, as text).
+    /// The keys' signing history, as the text of an interchange file (EIP-3076).
     pub history: Option<&'a str>,
     /// See [`ImportKeys::accept`].
     pub accept: &'a [PublicKey],
@@ -53,13 +54,13 @@ pub struct ImportTerms<'a> {
     pub justified_epoch: Option<u64>,
     /// See [`ImportKeys::allow_lower_source`].
     pub allow_lower_source: bool,
-    /// See [`SIGNER_STOPPED`].
+    /// Whether the caller has itself just stopped the signer that wrote the history; see [`SIGNER_STOPPED`].
     pub is_signer_stopped: bool,
-    /// The threshold keys that a repair may deal, even if only the log has them.
+    /// The threshold keys to which a repair may give new shares, even if only the log lists them.
     pub repairable: Option<&'a BTreeSet<PublicKey>>,
-    /// See [`AS_ABSENT`].
+    /// Whether a check judges the keys as if the log did not list them; see [`AS_ABSENT`].
     pub doubts_listing: bool,
-    /// See [`SPLIT`].
+    /// Whether threshold keys may replace the same keys held whole; see [`SPLIT`].
     pub splits_whole_keys: bool,
 }
 
@@ -253,7 +254,8 @@ pub async fn delete(
     }
 }
 
-/// The holders' part of a deletion, which does not need the log.
+/// Stops these keys at their holders, which is the part of a deletion that works without the log. With
+/// whole keys, does nothing.
 pub async fn stop_holders(
     client: &ClusterClient,
     public_keys: &[PublicKey],
@@ -303,7 +305,7 @@ pub async fn new_data_key(client: &ClusterClient, kind: &str) -> Result<String, 
         .id)
 }
 
-/// Moves at most `max` keys under a data key.
+/// Reseals at most `max` keys under `data_key`.
 pub async fn rewrap(
     client: &ClusterClient,
     data_key: &str,

@@ -1,4 +1,7 @@
-//! A client of one cluster: it tries the endpoints one after the other, over mutual TLS.
+//! The operator's client of one cluster's admin API, over mutual TLS.
+//!
+//! Any node may be down or out of date, so [`ClusterClient`] tries its endpoints in turn. With threshold
+//! keys, any one host may also lie, so [`cross_check`] compares the answers of several.
 
 pub mod admin;
 pub mod archive;
@@ -47,13 +50,14 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// never answer.
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A larger body may take a node past its memory limit, unless the node checks that.
+/// The largest request body that is sent to the next endpoint after a connection breaks. A larger one may
+/// have exhausted the node's memory, and would then bring down the next node too.
 const HARMLESS_BYTES_MAX: usize = 1 << 20;
 
 /// How much of an unexpected answer an error quotes.
 const QUOTED_BYTES_MAX: usize = 400;
 
-/// Endpoints of one cluster, with an identity. Cheap to clone.
+/// A client for the endpoints of one cluster, with the caller's TLS identity. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ClusterClient {
     http: HttpsClient,
@@ -67,7 +71,7 @@ pub struct ClusterClient {
     last_endpoint: Arc<Mutex<String>>,
     /// The file with the list of holders, if the certificate is marked for threshold keys.
     holder_list: Option<PathBuf>,
-    /// The holders as the first import has found them.
+    /// The holders' ids as this client's first import saw them. Later imports fail if one has changed.
     holder_ids: Arc<OnceLock<Vec<HolderId>>>,
     are_old_holders_stopped: bool,
 }
@@ -103,7 +107,7 @@ pub enum CallError {
     /// The list of holders cannot be used.
     #[error("{0}")]
     NoHolderList(String),
-    /// The holders of threshold keys cannot be ordered.
+    /// The holders of threshold keys, or the nodes on their hosts, have refused a call or not confirmed it.
     #[error("{reason}")]
     Holders { reason: String, is_transient: bool },
     /// The answer does not parse.
@@ -194,7 +198,7 @@ impl ClusterClient {
         }
     }
 
-    /// [`Self::only`] for a node of the same cluster: another cluster answers 421.
+    /// Like [`Self::only`], but keeps the pinned instance id, so that a node of another cluster answers 421.
     pub fn at(&self, endpoint: &str) -> Self {
         Self {
             instance: Arc::clone(&self.instance),
@@ -372,8 +376,8 @@ impl ClusterClient {
     }
 }
 
-/// Reads the certificate that is presented, wherever in its file it stood. A node would refuse one
-/// that does not parse.
+/// Whether the client certificate is marked for threshold keys. This reads the certificate that TLS presents, which
+/// need not be the first in its file. One that does not parse counts as unmarked; a node would refuse it.
 fn has_threshold_mark(config: &ClientConfig) -> bool {
     let presented = config.client_auth_cert_resolver.resolve(&[], &[]);
     presented

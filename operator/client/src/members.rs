@@ -1,5 +1,5 @@
-//! Finds the API URL of each member: the endpoint that answers with its id, or the URL that it
-//! advertises.
+//! Finds the API URL of each member, for jobs that must call every node. It is the endpoint that answers
+//! with the member's id, or else the URL that the member advertises.
 
 use super::{CallError, ClusterClient, admin};
 use consigner_wire::{ClusterStatus, MemberStatus};
@@ -61,7 +61,8 @@ fn api_url(node: &MemberStatus, endpoints: &BTreeMap<u64, String>) -> Result<Str
     }
 }
 
-/// Of several endpoints, the one that answers as this node.
+/// Returns a client for the endpoint that answers as `node`. Returns `None` if none does, or if there is
+/// only one endpoint to choose from.
 pub async fn endpoint_of(client: &ClusterClient, node: u64) -> Option<ClusterClient> {
     if client.endpoints().len() == 1 {
         return None;

@@ -1,4 +1,5 @@
-//! Calls about histories: the interchange, pages of records, and watermarks.
+//! Calls that read and raise the log's signing records: the interchange, pages of records, and watermarks.
+//! Each result is what one node says; [`crate::cross_check::history`] also covers threshold keys.
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT, retry};
 use consigner_rules::PublicKey;
@@ -27,7 +28,7 @@ pub enum KeySelection {
 }
 
 impl KeySelection {
-    /// The query parameter; empty if the client filters.
+    /// The selection as a query parameter. Empty for all keys, and for too many keys to fit into a URL.
     fn query(&self) -> String {
         match self {
             Self::These(keys) if keys.len() <= QUERY_KEYS_MAX => {
@@ -53,7 +54,7 @@ impl KeySelection {
     }
 }
 
-/// The minimal interchange.
+/// Fetches the minimal interchange file, which has only the highest slot and epochs of each validator.
 pub async fn minimal(client: &ClusterClient, selection: &KeySelection) -> Result<File, CallError> {
     let mut file: File = get_when_free(
         client,
@@ -66,7 +67,7 @@ pub async fn minimal(client: &ClusterClient, selection: &KeySelection) -> Result
     Ok(file)
 }
 
-/// One page of records. Pass the first page's `upto` with all later ones.
+/// Fetches one page of records. Pass the first page's `upto` when fetching the later ones.
 pub async fn recorded(
     client: &ClusterClient,
     after: &str,
@@ -153,8 +154,8 @@ pub async fn raise(
     client.post(path::WATERMARKS_RAISE, &request).await
 }
 
-/// Sets or clears the high watermark, or reports what that would change. 409 unless it is above
-/// everything signed.
+/// Sets or clears the high watermark, or reports what that would change. Fails with status 409 unless the
+/// new one is above everything signed.
 pub async fn set_high_watermark(
     client: &ClusterClient,
     watermark: Option<&HighMark>,

@@ -1,4 +1,5 @@
-//! Daily backups: the timer's administrator and passphrase, which `apply` installs.
+//! Prepares the directory for daily backups. The timer that `apply` installs runs unattended, so it gets a
+//! passphrase file, and an administrator of its own that may only take backups.
 
 use crate::batch::Batch;
 use crate::certificates::random_hex;
@@ -8,13 +9,13 @@ use crate::shared;
 use consigner_base::durable::SECRET;
 use consigner_client::job::{JobResult, usage};
 
-/// Not `backup`, which operators give to an administrator that they make themselves.
+/// The name of the timer's administrator. It is not `backup`, because operators give that name to their own.
 const NAME: &str = "daily-backup";
 
 /// The role that may only take backups, as the initial policy defines it.
 const ROLE: &str = "backup";
 
-/// Why this directory cannot have daily backups.
+/// Why this directory cannot have daily backups; `None` if it can.
 pub fn obstacle(plan: &Plan) -> Option<&'static str> {
     if plan.is_trial() {
         Some(
@@ -47,7 +48,7 @@ pub fn turn_on(plan: &mut Plan, batch: &mut Batch) -> JobResult<String> {
     plan.limited_roles.insert(name.clone(), ROLE.to_owned());
     plan.backup_admin = Some(name.clone());
 
-    // Earlier backups need the passphrase that is there.
+    // Keep an existing passphrase, because earlier backups need it.
     if !batch.path(BACKUP_PASSPHRASE).exists() {
         batch.create(BACKUP_PASSPHRASE, random_hex::<32>()?, SECRET);
     }

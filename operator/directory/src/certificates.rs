@@ -1,4 +1,5 @@
-//! Generates keys, certificates and certificate requests, and places them in the principals' folders.
+//! Generates keys, certificates and certificate requests, and places them in the principals' folders. The
+//! directory's own CAs issue the certificates; if the operator's CA is used instead, only requests are written.
 
 use crate::batch::Batch;
 use crate::certs::{Authority, Key, Validity};
@@ -11,7 +12,7 @@ use consigner_base::{bail, pem, time};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// Ten years.
+/// How long a generated CA is valid: ten years.
 const CA_DAYS: u16 = 3653;
 
 /// The directory's own CAs.

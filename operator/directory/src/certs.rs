@@ -79,7 +79,7 @@ pub struct Subject {
     pub hosts: Vec<String>,
     /// URIs among its alternative names.
     pub uris: Vec<String>,
-    /// What it may be used for.
+    /// Which side of a connection the certificate may be used for.
     pub usage: Usage,
 }
 

@@ -1,4 +1,4 @@
-//! Writes a new directory.
+//! Writes the directory of a new cluster. It holds keys that exist nowhere else, so nothing is overwritten.
 
 use crate::batch::{self, Batch};
 use crate::certificates::{Issuers, enroll, random_hex};
@@ -39,7 +39,8 @@ const PRIVATE_NETWORKS: [&str; 5] = [
 /// Unique local addresses; allowed only if some host has an IPv6 address.
 const PRIVATE_IPV6: &str = "fc00::/7";
 
-/// The cluster for which a directory is written. The flags of `consigner init` explain the fields.
+/// The cluster for which a directory is written. Most fields match a flag of `consigner init`, whose help
+/// explains them.
 #[derive(Debug)]
 pub struct NewCluster {
     /// A built-in name, or the path of a network file.
@@ -56,7 +57,7 @@ pub struct NewCluster {
     pub no_backups: bool,
     pub balancer: Host,
     pub proxy_from: Option<IpAddr>,
-    /// Empty for all private networks.
+    /// The networks that may connect to the nodes. Empty means all private networks.
     pub allow: Vec<String>,
     pub metrics_from: Vec<String>,
     /// How long certificates are valid; `None` if the operator's own CA signs them.
@@ -67,9 +68,9 @@ pub struct NewCluster {
 /// Where the master key is.
 #[derive(Debug)]
 pub enum SealerChoice {
-    /// In a new file.
+    /// In a key file that is generated in the directory.
     Local,
-    /// Without a region, the key must be an ARN.
+    /// In AWS KMS. Without a `region`, `key_id` must be an ARN, which names one.
     AwsKms {
         key_id: String,
         region: Option<String>,
@@ -236,8 +237,8 @@ fn add_network(
     Ok((built_in.unwrap_or_else(|| NETWORK_FILE.to_owned()), network))
 }
 
-/// Whoever reaches a sidecar can have a registration signed, so on a public network the operator
-/// must say where builders' payments may go.
+/// Returns the fee recipients that the initial policy pins. Whoever reaches a sidecar can have a
+/// registration signed, so on a public network the operator must say where builders' payments may go.
 fn pinned_fee_recipients(cluster: &NewCluster, network: &Network) -> JobResult<BTreeSet<Address>> {
     if cluster.fee_recipients.is_empty() && !cluster.no_policy && network::is_public(network) {
         return Err(usage(

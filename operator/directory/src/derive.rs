@@ -67,8 +67,8 @@ pub fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> JobResult
     Ok(())
 }
 
-/// Fails if the network file has been edited. No later copy of it reaches a host, whose own copy may have
-/// been edited too.
+/// Fails if the directory's network file differs from a node's copy. The file is installed on a host only
+/// once, because it may have been edited there, so a later change would silently not arrive.
 pub fn check_network_file(plan: &Plan, dir: &Path) -> JobResult<()> {
     if plan.network != NETWORK_FILE || shared::sets_any(plan, &["network"])? {
         return Ok(());
@@ -137,8 +137,8 @@ pub fn regenerate_files(
         if is_generated || !batch.path(&file).exists() {
             batch.replace(&file, new_text, PUBLIC);
         } else {
-            // Released versions wrote no profile for a client, so one of the operator's own must not
-            // change the exit code.
+            // Do not count a client's files as edited. Earlier releases wrote no profile for a client, so
+            // the operator may have written one, and that must not make the update look incomplete.
             edited += usize::from(!file.starts_with("clients/"));
             warn(describe_edit(batch, &file, &new_text));
         }
@@ -166,7 +166,8 @@ pub fn regenerate_files(
     Ok(edited)
 }
 
-/// What a plan generates, in this version and in the released ones.
+/// The files that a plan generates, in this version and in earlier releases. A file that matches none of
+/// them was edited by the operator.
 #[derive(Default)]
 pub struct Generated {
     current: BTreeMap<String, String>,
@@ -192,8 +193,8 @@ impl Generated {
         self.current.keys()
     }
 
-    /// Fails if files in `dir` still are as 0.2.0 wrote them, and it read the shared settings of
-    /// `plan` differently.
+    /// Fails if a node's configuration in `dir` is still as 0.2.0 wrote it, and the shared settings of
+    /// `plan` remove a setting in a way that 0.2.0 ignored.
     pub fn check_same_meaning(&self, plan: &Plan, dir: &Batch) -> JobResult<()> {
         let is_from_release = |file: String| {
             dir.read(&file).is_ok_and(|text| {
@@ -223,7 +224,7 @@ impl Generated {
 fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>> {
     let mut derived = BTreeMap::new();
     for node in &plan.nodes {
-        // A file keeps its form, because a new form would hide the next change in many others.
+        // Keep the layout that the file has, because a new layout would bury the real change in the diff.
         let file = texts::config_file(node);
         let is_expanded = batch
             .read(&file)

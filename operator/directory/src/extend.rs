@@ -1,4 +1,5 @@
-//! Adds the folder of a new client, administrator or node to the directory.
+//! Adds the folder of a new client, administrator or node to the directory. The running cluster learns of
+//! it only when the files are applied to the hosts.
 
 use crate::batch::Batch;
 use crate::certificates::{Issuers, enroll};
@@ -18,12 +19,12 @@ use std::fs::File;
 use std::net::IpAddr;
 use std::path::Path;
 
-/// A directory that has got one more folder.
+/// The result of adding a client, an administrator or a node.
 pub struct Extended {
     pub plan: Plan,
-    /// The new keys. If the operator's own CA signs, they have only requests so far.
+    /// The new principals. If the operator's own CA signs, they have only certificate requests so far.
     pub principals: Vec<Principal>,
-    /// Whether the nodes learn of a new operator of threshold keys only by a restart.
+    /// Whether an operator of threshold keys was added. The nodes learn of one only when they restart.
     pub has_new_threshold_admin: bool,
 }
 
@@ -31,14 +32,14 @@ pub struct Extended {
 pub struct NewNode {
     pub host: Host,
     pub replaces: Option<u64>,
-    /// `None` for the next one.
+    /// The new node's id; `None` for the next unused one.
     pub id: Option<u64>,
 }
 
 pub struct AddedNode {
     pub extended: Extended,
     pub node: Node,
-    /// Its address, if the other nodes' allowlists lack that.
+    /// The new node's address, if it had to be added to the allowlist. The running nodes do not admit it yet.
     pub unlisted_address: Option<IpAddr>,
 }
 
@@ -106,13 +107,14 @@ pub fn add_node(dir: &Path, new: &NewNode, warn: Warn<'_>) -> JobResult<AddedNod
     })
 }
 
-/// The stand-in's own node is the first. A directory without it has become an ordinary one.
+/// Whether the directory belongs to a stand-in for Web3Signer and has only the stand-in's own node, which
+/// is node 1. A directory with any other node is treated as an ordinary one.
 fn is_lone_stand_in(plan: &Plan, dir: &Path) -> bool {
     dir.join(REGISTER_FILE).exists() && plan.nodes.iter().all(|node| node.id == 1)
 }
 
-/// Takes back the `init node` of a node that has not begun to join, or the removal of one that has
-/// not left.
+/// Undoes a change of the plan that the cluster has not seen yet: the addition of a node that has not begun
+/// to join, or the removal of one that has not left.
 pub fn cancel_node(plan: &mut Plan, id: u64, dir: &Path) -> JobResult<()> {
     if let Some(Some(node)) = plan.removed.remove(&id) {
         let folder = dir.join(node.name());
@@ -154,7 +156,7 @@ pub fn cancel_node(plan: &mut Plan, id: u64, dir: &Path) -> JobResult<()> {
     plan.check().map_err(usage)
 }
 
-/// Returns the host's address if the allowlist lacked it.
+/// Adds the host's address to the plan's allowlist unless it is covered. Returns the address if it was added.
 pub fn extend_allowlist(plan: &mut Plan, host: &Host) -> JobResult<Option<IpAddr>> {
     let allowlist = IpAllowlist::parse(&plan.allow)?;
     let unlisted = host

@@ -1,5 +1,5 @@
-//! `--fee-recipient`: the addresses to which a new cluster's policy lets validator clients direct
-//! builders' payments.
+//! The fee recipients that a new cluster's policy allows. A validator client chooses where builders'
+//! payments go, so pinning the addresses keeps a compromised client from redirecting them.
 
 use consigner_client::job::{JobResult, usage};
 use consigner_keys::generate;
@@ -7,7 +7,7 @@ use consigner_rules::policy::FEE_RECIPIENTS_MAX;
 use consigner_rules::primitives::Address;
 use std::collections::BTreeSet;
 
-/// One value of the flag.
+/// One allowed fee recipient, or `any`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FeeRecipient {
     Any,
@@ -32,7 +32,7 @@ impl FeeRecipient {
         Ok(Self::Only(address))
     }
 
-    /// The addresses that the values pin. There are none if any address is allowed.
+    /// Returns the addresses to pin. The set is empty if any address is allowed.
     pub fn pinned(values: &[Self]) -> JobResult<BTreeSet<Address>> {
         let addresses: BTreeSet<_> = values
             .iter()

@@ -1,7 +1,7 @@
-//! The directory's record of whether it may form a cluster.
+//! Records whether the directory may still form a cluster, which must happen only once.
 //!
-//! A copy that was made before the cluster was formed never learns of it. So the permission names
-//! the directory's inode, and is void in a copy.
+//! A copy of the directory that was made before the cluster was formed never learns of that. So the
+//! permission to form names the directory's inode, and is void in a copy.
 
 pub use consigner_safety::hosts::Formation;
 
@@ -13,7 +13,8 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 const FILE: &str = "formation";
-/// A file of its own, so that it survives if an early copy is put back over the directory.
+/// Marks that the cluster was formed. It is a separate file, so that it survives if an early copy is put
+/// back over the directory.
 const FORMED: &str = "formed";
 const FILE_BYTES_MAX: u64 = 1024;
 
@@ -58,7 +59,7 @@ fn line(dir: &Path, stage: Formation) -> io::Result<String> {
         Formation::Formed => return Ok("formed".to_owned()),
     };
 
-    // A file system hands the inode of a deleted directory out again.
+    // Include the creation time, because a file system reuses the inode of a deleted directory.
     let metadata = dir.metadata()?;
     let created = metadata.created().unwrap_or(UNIX_EPOCH);
     let created = created.duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! What the directory wants on each machine.
+//! The goal: the services and files that the directory prescribes for each machine. `apply` and `restore`
+//! compare it with what the machines have, and plan their steps from the difference.
 
 use crate::checksum;
 use crate::revisions::Revisions;
@@ -19,7 +20,7 @@ pub const MASTER_KEY: &str = "sealing.key";
 pub const BACKUP_PASSPHRASE: &str = "backup.pass";
 
 pub const NODE_FOLDER: &str = "/etc/consigner";
-/// The operator puts the master key here for a keyholder that has its own unit.
+/// The folder in which the operator puts the master key for a keyholder that has its own systemd unit.
 pub const KEYHOLDER_FOLDER: &str = "/etc/consigner-keyholder";
 pub const KEYHOLDER_KEY: &str = "/etc/consigner-keyholder/sealing.key";
 
@@ -28,7 +29,7 @@ pub const NO_MEMBER: &str = "no-member";
 
 pub const PROFILE: &str = "profile.yaml";
 
-/// On a sidecar's machine: the first line of the profile with which the sidecar was started.
+/// The file on a sidecar's machine that holds the first line of the profile with which the sidecar was started.
 pub const STARTED_FOR: &str = "started-for";
 
 #[derive(Clone)]
@@ -40,7 +41,7 @@ pub struct Goal {
     pub is_restore_unfinished: bool,
     pub formation: Formation,
     pub revisions: Revisions,
-    /// The checksum of the directory, from which its last revision was made.
+    /// The checksum of the directory's content, from which its last revision was made.
     pub content: String,
     /// The directory, and those of its folders that have a copy of the revisions.
     pub revision_folders: Vec<PathBuf>,
@@ -49,7 +50,7 @@ pub struct Goal {
     /// The nodes that the operator has replaced or removed, each with its host for as long as it may
     /// still run there.
     pub dismissed: BTreeMap<u64, Option<String>>,
-    /// Those of them that this run has stopped, or has tried to.
+    /// The ids in `dismissed` that this run has stopped, or has tried to stop.
     pub stopped: BTreeSet<u64>,
     pub protection: Protection,
     /// The master keys of which the directory has a file, the one in use first.
@@ -62,13 +63,13 @@ pub struct Goal {
 pub enum Protection {
     On,
     Off,
-    /// The network is public, and they have neither beacon nodes nor the opt-out.
+    /// The network is public, and the settings have neither beacon nodes nor the opt-out.
     Unchosen,
 }
 
 #[derive(Clone)]
 pub struct MasterKey {
-    /// The path of its file, within the directory and within a node's folder.
+    /// The path of the key's file, which is the same within the directory and within a node's folder.
     pub name: String,
     pub content: Zeroizing<Vec<u8>>,
 }
@@ -78,22 +79,22 @@ pub struct Node {
     pub id: u64,
     pub url: String,
     pub peer_addr: String,
-    /// The address from which it calls the other nodes, if that is known.
+    /// The address from which the node calls the other nodes, if that is known.
     pub source_ip: Option<IpAddr>,
-    /// Whether it joins a cluster instead of being one of the first members.
+    /// Whether the node joins an existing cluster instead of being one of the first members.
     pub joins: bool,
-    /// The nodes whose place it takes, the oldest first.
+    /// The nodes that this one replaces, the oldest first.
     pub replaces: Vec<u64>,
 }
 
-/// Something that gets a folder of the directory.
+/// A service that is installed on a machine with files from the directory.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Service {
     Node(u64),
     /// The sidecar of this client.
     Sidecar(String),
     Balancer,
-    /// The backup timer, if it uses the certificate of this administrator.
+    /// The backup timer that uses the certificate of this administrator.
     BackupTimer(String),
 }
 
@@ -102,8 +103,8 @@ pub enum Service {
 pub struct Target {
     pub host: String,
     pub files: BTreeMap<String, File>,
-    /// The directory does not say that the service runs there, so it is never installed, and is
-    /// updated only if it is found to be this cluster's.
+    /// Set if the directory does not say that the service runs on `host`. Such a service is never
+    /// installed, and is updated only if it is found there and belongs to this cluster.
     pub is_optional: bool,
 }
 
@@ -113,15 +114,16 @@ pub struct File {
     pub kind: FileKind,
 }
 
+/// How a change of a file takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileKind {
-    /// The running service takes it.
+    /// The service reloads the file while it runs.
     Reloaded,
-    /// The service reads it when it starts.
+    /// The service reads the file only when it starts.
     ReadAtStart,
-    /// After the installation it is the operator's, who may renew a token or move a key elsewhere.
+    /// The file is written only at installation. The operator may later renew a token or move a key elsewhere.
     InstalledOnce,
-    /// It is written where it is missing, and never replaced, because older data may need it.
+    /// The file is written where it is missing, and never replaced, because older data may need it.
     Irreplaceable,
 }
 
@@ -130,7 +132,8 @@ impl Goal {
         &self.targets[&Service::Node(id)].host
     }
 
-    /// A node's configuration, without the settings that its host's program would refuse.
+    /// A node's configuration. If `cannot_hold_keys`, the host's program is too old for doppelganger
+    /// protection and would refuse its settings, so they are left out.
     pub fn settings_for_program(&self, id: u64, cannot_hold_keys: bool) -> Zeroizing<Vec<u8>> {
         let target = &self.targets[&Service::Node(id)];
         protection::left_out(&target.text(NODE_SETTINGS))
@@ -138,7 +141,7 @@ impl Goal {
             .unwrap_or_else(|| target.files[NODE_SETTINGS].content.clone())
     }
 
-    /// The timer that is to be installed. The others are only updated where they are found.
+    /// The backup timer that is to be installed. Optional timers are only updated where they are found.
     pub fn backup_timer(&self) -> Option<(&Service, &Target)> {
         self.targets.iter().find(|(service, target)| {
             matches!(service, Service::BackupTimer(_)) && !target.is_optional
@@ -161,7 +164,7 @@ impl Goal {
 }
 
 impl Service {
-    /// The name of its systemd unit, and of its user.
+    /// The name of the service's systemd unit, and of the user that it runs as.
     pub const fn unit(&self) -> &'static str {
         match self {
             Self::Node(_) => "consigner",
@@ -196,7 +199,7 @@ impl fmt::Display for Service {
 }
 
 impl Target {
-    /// Empty if the file is missing, or is no text.
+    /// The text of the file `name`. Empty if the file is missing, or is not text.
     pub fn text(&self, name: &str) -> Zeroizing<String> {
         text_of(self.files.get(name).map_or(&[], |file| &file.content))
     }

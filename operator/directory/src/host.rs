@@ -87,7 +87,7 @@ impl Host {
         self.listen.or_else(|| self.address())
     }
 
-    /// The address from which other hosts see it connect, if it is known.
+    /// The address from which other hosts see this one connect, if it is known.
     pub fn source_ip(&self) -> Option<IpAddr> {
         self.address().or(self.listen)
     }
@@ -97,7 +97,7 @@ impl Host {
             .is_some_and(|address| address.is_loopback())
     }
 
-    /// The name by which SSH reaches it, or [`LOCALHOST`].
+    /// The name by which SSH reaches the machine, or [`LOCALHOST`] if it is this one.
     pub fn machine(&self) -> &str {
         if self.is_loopback() {
             LOCALHOST

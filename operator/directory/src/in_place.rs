@@ -16,8 +16,8 @@ use std::path::Path;
 pub struct ContainerHost(Host);
 
 impl ContainerHost {
-    /// Parses `HOST[:PORT][=IP]`. An address is usually the machine's, which a container cannot
-    /// bind, so the node listens on all of its own.
+    /// Parses `HOST[:PORT][=IP]`. If `HOST` is an IP address, it usually belongs to the machine, and a
+    /// container cannot bind it. So without `=IP`, the node listens on all of the container's addresses.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut host = Host::parse_node(text)?;
         if host.listen.is_none() && !host.is_loopback() {
@@ -30,8 +30,8 @@ impl ContainerHost {
     }
 }
 
-/// Lets node 1 run in its folder, and moves it to `host` if there is one. Returns the name that its
-/// certificates need; it does not renew them.
+/// Changes the plan so that node 1 runs in its folder, and moves the node to `host` if one is given.
+/// Returns the host name that the node's certificates need; the caller must renew them.
 pub fn place_first_node(
     dir: &Path,
     host: Option<&ContainerHost>,
@@ -52,7 +52,8 @@ pub fn place_first_node(
     if node.runs_in_folder && node.host == host {
         return Ok(host.name);
     }
-    // The stand-in's own variables decide on doppelganger protection, at every start.
+    // Drop the opt-out when the node first moves into its folder. From then on, the stand-in's environment
+    // decides on doppelganger protection at every start.
     plan.has_opted_out &= node.runs_in_folder;
     node.runs_in_folder = true;
     node.host = host.clone();

@@ -164,7 +164,7 @@ pub fn admin_client(plan: &Plan, name: &str, dir: &Path) -> JobResult<ClusterCli
     )?)
 }
 
-/// The profile as the file has it, whatever the environment says.
+/// Reads a profile from its file alone, ignoring the environment variables that normally override it.
 pub fn read_profile(file: &Path) -> JobResult<Profile> {
     Profile::default()
         .complete(Some(file), false, &|_| None)

@@ -1,4 +1,5 @@
-//! What other commands ask of a directory, without locking it.
+//! Small queries that other jobs make of a directory. None takes the directory's lock, so they also work
+//! while another command holds it.
 
 use crate::formation::{self, Formation};
 use crate::plan::{PLAN_FILE, Plan};
@@ -20,7 +21,7 @@ pub fn admin_profile(dir: &Path) -> JobResult<PathBuf> {
     Ok(dir.join(texts::profile_file(&plan, plan.first_admin())))
 }
 
-/// A new client with that profile, which remembers nothing of earlier calls.
+/// A new client with the profile of [`admin_profile`]. It remembers nothing of earlier calls.
 pub fn admin_client(dir: &Path) -> JobResult<ClusterClient> {
     let plan = Plan::read(dir)?;
     lockout::admin_client(&plan, plan.first_admin(), dir)
@@ -36,22 +37,23 @@ pub fn check_master_key_has_arrived(dir: &Path, data_keys: &DataKeys) -> JobResu
     master_key::check_nodes_have_new_key(&Plan::read(dir)?, dir, data_keys)
 }
 
-/// The directory in which an administrator's certificate lies.
+/// The directory that contains this administrator's certificate, if any does.
 pub fn directory_of(certificate: &Path) -> Option<PathBuf> {
     let certificate = std::path::absolute(certificate).ok()?;
     let mut dirs = certificate.ancestors().take(4);
     dirs.find(|dir| Plan::read(dir).is_ok()).map(Path::to_owned)
 }
 
-/// Tells a directory that this cluster exists, if it is the directory's own.
+/// Records in `dir` that its cluster has been formed, if `cluster` is that cluster's id.
 pub fn note_formed(dir: &Path, cluster: &str) {
     if Plan::read(dir).is_ok_and(|plan| plan.cluster_id == cluster && !plan.is_trial()) {
-        // Compose mounts it read-only, and `apply` forms no nodes that it has not installed.
+        // Ignore a failure: Docker Compose mounts the directory read-only, and the record is not needed
+        // there, because `apply` forms no nodes that it has not installed.
         let _read_only = formation::advance(dir, Formation::Formed);
     }
 }
 
-/// Whether `init --no-policy` has written the directory.
+/// Whether the directory's plan has no initial policy, as after `init --no-policy`.
 pub fn has_declined_policy(dir: &Path) -> bool {
     Plan::read(dir).is_ok_and(|plan| !plan.has_policy)
 }

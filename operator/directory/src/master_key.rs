@@ -1,4 +1,5 @@
-//! Replaces the key file of the local sealer in two steps, with `consigner keys rewrap` in between.
+//! Replaces the key file of the local sealer in two steps: add a new key, and later drop the old ones. In between,
+//! `consigner keys rewrap` must move the validator keys, which only the old key can open until then.
 
 use crate::batch::Batch;
 use crate::certificates::random_hex;
@@ -75,8 +76,8 @@ pub async fn drop_old(plan: &mut Plan, dir: &Path) -> JobResult<()> {
     })?;
     check_nodes_have_new_key(plan, dir, &data_keys)?;
 
-    // Shares are under no data key of the cluster. Only `keys rewrap` then makes one, and it does so
-    // after all holders have moved their shares.
+    // Shares are not sealed under a data key, so the list of data keys does not show them. But in such a
+    // cluster only `keys rewrap` creates a data key, and only after all holders have moved their shares.
     let has_old_shares = plan.has_threshold_keys && data_keys.data.is_empty();
     if has_old_shares || data_keys.data.iter().any(|data_key| !data_key.current) {
         return Err(usage(
@@ -126,7 +127,7 @@ pub fn readd_former_keys(plan: &mut Plan, dir: &Path) -> JobResult<()> {
     Ok(())
 }
 
-/// Whether `--new-master-key` has named this file.
+/// Whether `file` is named like the master keys that [`add`] creates.
 pub fn is_numbered(file: &str) -> bool {
     let number = file
         .strip_prefix(&format!("{}/{NUMBERED_KEY_PREFIX}", shared::FOLDER))

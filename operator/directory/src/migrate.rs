@@ -13,11 +13,12 @@ use std::path::Path;
 
 const SCRIPTS: [&str; 3] = ["hand-out.sh", "join.sh", "restore.sh"];
 
-/// What 0.3.0 and 0.4.0 would have recorded, as pairs of a file and a checksum.
+/// The checksums that 0.3.0 and 0.4.0 would have recorded for the nodes' configurations, as pairs of a file
+/// and a checksum.
 pub fn checksums(plan: &Plan) -> Result<Vec<(String, String)>> {
     let mut checksums = Vec::new();
 
-    // They did not add a node's name to the hosts of its metrics.
+    // Use the plain overlay, because those releases did not add a node's name to `metrics.host-allowlist`.
     let overlay = shared::overlay(plan)?;
     for node in &plan.nodes {
         let forms = [
@@ -29,8 +30,8 @@ pub fn checksums(plan: &Plan) -> Result<Vec<(String, String)>> {
     Ok(checksums)
 }
 
-/// Takes the scripts of such a release out of use. They check no revision, so they could bring back a
-/// revoked certificate.
+/// Renames the scripts that releases up to 0.4.0 wrote, so that nobody runs them. They check no revision,
+/// so they could bring back a revoked certificate.
 pub fn retire_scripts(plan: &Plan, dir: &Path) -> Result<()> {
     if !plan.checksums.is_empty() {
         return Ok(());
@@ -42,8 +43,8 @@ pub fn retire_scripts(plan: &Plan, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// For a first node that runs in its folder. Up to 0.5.0, it also got the scripts for a node with a host of
-/// its own, which would install a second node 1.
+/// Deletes the scripts from a directory whose first node runs in its folder. Releases up to 0.5.0 wrote
+/// them as if that node had a host of its own, so they would install a second node 1.
 pub fn remove_scripts(dir: &Path) -> Result<()> {
     for name in batch::list(dir)? {
         if name == "scripts" {
@@ -71,8 +72,8 @@ pub fn node_configs(plan: &Plan) -> Result<BTreeMap<String, String>> {
     Ok(released)
 }
 
-/// Refuses a null that 0.2.0 ignored because of a dot in its name. Following it now could take a
-/// keyholder or a master key from nodes that have run with it.
+/// Fails if the shared settings have a null that 0.2.0 ignored because of a dot in its name. Removing that
+/// setting now could take a keyholder or a master key from nodes that have run with it.
 pub fn check_no_ignored_removal(plan: &Plan) -> JobResult<()> {
     let mut shared = Tree::parse(&plan.shared_settings)?;
     let removals = Overlay::new(shared.clone()).removals();

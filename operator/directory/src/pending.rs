@@ -1,4 +1,5 @@
-//! The marker files that record what the hosts may not have yet. `consigner apply` deletes them.
+//! Marker files that record which changes of the directory the hosts may not have yet. Some steps are safe
+//! only after the previous one has reached every host. `consigner apply` deletes the markers.
 
 use crate::batch::{self, Batch};
 use crate::plan::Plan;
@@ -10,13 +11,15 @@ use consigner_client::job::{JobResult, usage};
 use consigner_node::config::exits::SETTING as EXITS_SETTING;
 use std::path::Path;
 
-/// Names the last step with keys or CAs.
+/// The marker that names the last step that changed keys or CAs, until the hosts have its files.
 pub const CERTIFICATES: &str = "ca/not-handed-out";
+/// The marker of settings that take effect only when the nodes restart.
 pub const RESTART: &str = "not-restarted";
 
 const ADVICE: &str = "The nodes may lack the newest settings: run `consigner apply`.\n";
 
-/// Deletes the markers of what every machine has, according to the last plan of a run.
+/// Deletes each marker whose change has reached every machine. The arguments say whether some machine still
+/// lacks files or settings at the end of a run of `apply`.
 pub fn clear(dir: &Path, misses_files: bool, misses_settings: bool) -> Result<()> {
     for (marker, is_due) in [(CERTIFICATES, misses_files), (RESTART, misses_settings)] {
         let file = dir.join(marker);
@@ -37,7 +40,7 @@ pub fn mark_pending(plan: &Plan, dir: &Path, step: &str) -> Result<()> {
     batch.write()
 }
 
-/// What the running nodes lack after this command.
+/// What the running nodes need after a change of the directory: the new list of exits, a restart, or both.
 pub struct Due {
     pub exits: bool,
     pub restart: bool,

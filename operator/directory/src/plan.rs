@@ -1,5 +1,5 @@
-//! The input of `consigner init`. Every generated file and certificate is derived from it; it holds
-//! no secret.
+//! The plan: the operator's description of the cluster, kept in `plan.json`. Every generated file and certificate
+//! is derived from it, so a later change edits the plan and regenerates them. It holds no secret.
 
 use crate::host::{Host, NODE_PORTS};
 use consigner_base::error::one_line;
@@ -17,8 +17,8 @@ use std::path::Path;
 /// Where the plan is kept.
 pub const PLAN_FILE: &str = "plan.json";
 
-/// The plan holds all of `shared.yaml`, which may have half the size of a configuration. In JSON, one
-/// byte of it takes up to six.
+/// The size limit of the plan's file. The plan contains all of `shared.yaml`, which may have half of
+/// `FILE_BYTES_MAX`, and JSON escapes one byte into at most six.
 const PLAN_BYTES_MAX: u64 = 4 * FILE_BYTES_MAX;
 
 /// Common name of the balancer's health checks.
@@ -104,11 +104,12 @@ pub struct Plan {
     pub has_opted_out: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<FormerCluster>,
-    /// The orders of `init update --remove`, by id. Each has its node if the plan still had that.
+    /// The nodes that `init update --remove` has named, by id. The value is the node as the plan had it, or
+    /// `None` if it was no longer in the plan.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<u64, Option<Node>>,
-    /// The SHA-256 of each file as it was generated, by which a later version sees that it is not
-    /// edited. Empty up to 0.4.0.
+    /// The SHA-256 of each file as it was generated, so that a later version can tell whether the operator
+    /// has edited it. Empty in directories of releases up to 0.4.0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub checksums: BTreeMap<String, String>,
 }
@@ -116,7 +117,7 @@ pub struct Plan {
 /// The cluster whose place a restored one takes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct FormerCluster {
-    /// Its id. If it was an unfinished restore, the ids before it follow.
+    /// The cluster's id. If that cluster was itself an unfinished restore, the ids of its predecessors follow.
     pub ids: Vec<String>,
     /// Every machine on which one of its nodes may run.
     pub hosts: Vec<Host>,
@@ -131,7 +132,7 @@ pub struct Node {
     pub runs_in_folder: bool,
     /// Whether the node joins an existing cluster instead of being an initial member.
     pub joins: bool,
-    /// The node whose place it takes, which may itself never have joined.
+    /// The node that this one replaces, which may itself never have joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<Box<Self>>,
 }
@@ -158,7 +159,7 @@ impl Node {
         format!("node{}", self.id)
     }
 
-    /// The nodes whose place it takes, the latest first.
+    /// The nodes that this one replaces, directly or not, the latest first.
     pub fn predecessors(&self) -> impl Iterator<Item = &Self> {
         std::iter::successors(self.replaces.as_deref(), |node| node.replaces.as_deref())
     }
@@ -191,7 +192,7 @@ impl Plan {
         })
     }
 
-    /// The network, for the plan of this directory.
+    /// Loads the plan's network, from the network file in `dir` unless it is built in.
     pub fn load_network(&self, dir: &Path) -> JobResult<Network> {
         let name_or_file = match self.network.as_str() {
             NETWORK_FILE => dir.join(NETWORK_FILE).display().to_string(),
@@ -325,7 +326,7 @@ impl Plan {
             .filter(|name| self.role_of_admin(name) == OPERATOR)
     }
 
-    /// The administrators from whom the nodes take orders about shares.
+    /// The administrators from whom the holders take orders. Empty with whole keys.
     pub fn threshold_admins(&self) -> Vec<&String> {
         self.active_operators()
             .filter(|_| self.has_threshold_keys)

@@ -10,7 +10,8 @@ use consigner_wire::THRESHOLD_MARK;
 pub const API_CRL: &str = "api-crl.pem";
 pub const PEER_CRL: &str = "peer-crl.pem";
 
-/// Each group has a CA of its own, so that no certificate opens another group's listener.
+/// The CA of one group of principals. Each group has its own, so that no certificate is accepted by a
+/// listener for another group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ca {
     Nodes,

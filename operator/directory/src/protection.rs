@@ -1,4 +1,5 @@
-//! Doppelganger protection in a directory. A public network needs beacon nodes or the opt-out.
+//! The directory's choice about doppelganger protection. The protection needs beacon nodes, so on a public
+//! network the operator must either name some or opt out.
 
 use crate::goal::Protection;
 use crate::plan::{Node, Plan};
@@ -23,7 +24,7 @@ const NEEDS_CHOICE: &str = "a public network needs --beacon-url. Give `--beacon-
 /// A change of the beacon nodes, or the opt-out. The default changes nothing.
 #[derive(Debug, Default)]
 pub struct ProtectionChoice {
-    /// `none` alone stands for no beacon node.
+    /// The new beacon nodes. An empty list keeps the present ones, and the single word `none` removes them.
     pub beacon_urls: Vec<String>,
     pub opts_out: bool,
 }
@@ -33,8 +34,10 @@ impl ProtectionChoice {
         !self.beacon_urls.is_empty() || self.opts_out
     }
 
-    /// The error does not repeat a wrong URL, which may hold a password. An empty value does not mean `none`,
-    /// because a variable that was not set must not end the protection.
+    /// Applies the choice to the plan.
+    ///
+    /// An empty URL is an error rather than `none`, because a shell variable that was not set must not end
+    /// the protection. The error does not quote a wrong URL, which may hold a password.
     pub fn apply_to(&self, plan: &mut Plan) -> JobResult<()> {
         if self.beacon_urls == ["none"] {
             plan.beacon_urls.clear();
@@ -53,7 +56,7 @@ impl ProtectionChoice {
     }
 }
 
-/// What the plan, with its shared settings, gives the nodes.
+/// Whether the plan, together with its shared settings, gives the nodes doppelganger protection.
 pub fn of(plan: &Plan, network: &Network) -> Result<Protection> {
     let Some(node) = plan.nodes.first() else {
         return Ok(Protection::Off);
@@ -88,7 +91,8 @@ pub fn check_is_chosen(plan: &Plan, network: &Network) -> JobResult<()> {
     Ok(())
 }
 
-/// Adds the plan's beacon nodes to a node's configuration from 0.5.0, which kept them only for commands.
+/// Adds the plan's beacon nodes to a node's configuration that lacks them, or returns `None` if there is
+/// nothing to add. Release 0.5.0 wrote them only into the administrators' profiles.
 pub fn with_beacon_urls(plan: &Plan, node_config: &str) -> Result<Option<String>> {
     let setting = TABLE.beacon.url.path;
     if plan.beacon_urls.is_empty() || crate::settings::values(node_config)?.contains_key(setting) {

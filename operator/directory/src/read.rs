@@ -1,4 +1,5 @@
-//! Reads the directory as the goal of `consigner apply` or `consigner restore`.
+//! Reads the directory as the goal of `consigner apply` or `consigner restore`. The files are checked here,
+//! because a damaged one would otherwise be copied to a host that works.
 
 use crate::certs::Key;
 use crate::formation::{self, Formation};
@@ -42,7 +43,7 @@ const INSTALLED_ONCE: [&str; 6] = [
 
 type Files = BTreeMap<String, File>;
 
-/// A directory of `consigner init`, which no other command changes meanwhile.
+/// A directory of `consigner init`, locked against other commands for as long as this value exists.
 pub struct Directory<'a> {
     dir: &'a Path,
     plan: Plan,
@@ -66,7 +67,8 @@ impl<'a> Directory<'a> {
             .collect()
     }
 
-    /// Without this, an edit would look as if the hosts had it.
+    /// Fails if the shared settings or files were edited since the last `init update`. The nodes' folders
+    /// lack such an edit, so `apply` would report the hosts as up to date without it.
     pub fn check_is_updated(&self) -> JobResult<()> {
         let mut edited = self.plan.clone();
         shared::read_settings(&mut edited, self.dir)?;
@@ -164,7 +166,8 @@ impl<'a> Directory<'a> {
         Ok(revisions)
     }
 
-    /// An `install.sh` sees only its own folder.
+    /// The folders that get a copy of the revisions: the directory itself, and each node's and client's
+    /// folder, because an `install.sh` sees only its own folder.
     fn revision_folders(&self) -> Vec<PathBuf> {
         let nodes = self.plan.nodes.iter().map(Node::name);
         let clients = self
@@ -178,7 +181,8 @@ impl<'a> Directory<'a> {
             .collect()
     }
 
-    /// It leaves out the keys of callers, which an administrator's copy may lack.
+    /// The checksum of the directory's content. It leaves out the private keys of clients and
+    /// administrators, because an administrator's copy of the directory may lack them.
     fn checksum(&self) -> String {
         let mut files = vec![PLAN_FILE.to_owned(), texts::HAPROXY_FILE.to_owned()];
         files.extend(
@@ -215,7 +219,8 @@ impl<'a> Directory<'a> {
         let nodes = plan.nodes.iter().map(|node| self.dir.join(node.name()));
         let folders: Vec<_> = [self.dir.to_path_buf()].into_iter().chain(nodes).collect();
         let read = |name: &String| {
-            // Any other absolute path is a file of the hosts alone.
+            // A path in `NODE_FOLDER` has a copy in the directory. A file at any other absolute path exists
+            // only on the hosts.
             let name = Path::new(name)
                 .strip_prefix(NODE_FOLDER)
                 .unwrap_or(name.as_ref());
@@ -289,7 +294,8 @@ impl<'a> Directory<'a> {
             );
         }
 
-        // Only on this machine: any other could ask for an operator's key by showing its certificate.
+        // Look for existing backup timers only on this machine. Any other could obtain an operator's
+        // private key merely by showing that operator's certificate.
         for name in plan.active_admins() {
             let timer = Service::BackupTimer(name.clone());
             if Path::new(&timer.folder()).exists()
@@ -332,7 +338,8 @@ impl<'a> Directory<'a> {
         Ok(self.read(&plan.admin_folder(admin), names, FileKind::Reloaded)?)
     }
 
-    /// A service that runs ignores unusable files, and would fail only at its next start.
+    /// Checks that a principal's key, certificate and CAs are usable. A running service ignores unusable
+    /// files, so the damage would otherwise show only at its next start.
     fn check_credentials(&self, principal: &Principal) -> JobResult<()> {
         let check = || -> Result<()> {
             let [cert, key] =
@@ -341,7 +348,7 @@ impl<'a> Directory<'a> {
             let leaf = pem::certificates(&cert)?
                 .first()
                 .and_then(|certificate| CertificateInfo::parse(certificate));
-            // An operator's own key may be of a kind that `init` does not sign with.
+            // Skip the comparison if `Key` cannot read the key: the operator's own may be of another kind.
             if !leaf.is_some_and(|leaf| Key::read(&key).map_or(true, |key| key.fits(&leaf))) {
                 bail!(
                     "{} is not the certificate of {}",
@@ -406,7 +413,8 @@ impl<'a> Directory<'a> {
             !name.starts_with('.') && (name.ends_with(".pem") || name.ends_with(".key"))
         });
         let mut shared = shared::list_files(&folder)?;
-        // The operator may have taken these off the hosts.
+        // Leave out former master keys that the configuration no longer names. The operator may have
+        // removed them from the hosts on purpose.
         shared.retain(|file| !master_key::is_numbered(file) || is_named(file, ""));
         let (mut reloaded, mut at_start): (Vec<_>, Vec<_>) = shared.into_iter().partition(|file| {
             ["api.tls.", "peer.tls.", "token-door.tls."]
@@ -474,8 +482,8 @@ fn describe_node(node: &Node) -> goal::Node {
     }
 }
 
-/// Call this after each change, without the lock, so that a copy descends from all that was done before
-/// it was made.
+/// Records the directory's present content as a revision. Call it after each change, so that a later copy
+/// of the directory descends from that change. It takes the directory's lock, so release that first.
 pub(crate) fn record_revision(dir: &Path, warn: Warn<'_>) {
     let record = |directory: Directory<'_>| {
         if directory.is_trial() {

@@ -1,4 +1,5 @@
-//! New certificates for the folders of the directory.
+//! Puts new certificates into the directory's folders. [`renew`] issues them from the directory's own CAs,
+//! and [`collect`] takes those that the operator's CA has signed.
 
 use crate::batch::Batch;
 use crate::certificates::{Issuers, install_certificate, read_certificates, replace_key};
@@ -16,17 +17,17 @@ use consigner_net::PeerCertificate;
 use consigner_net::tls::{CertificateInfo, Side, verify_chain};
 use std::path::Path;
 
-/// The default reissues all certificates for their present keys.
+/// What to renew. The default reissues all certificates for their present keys.
 #[derive(Debug, Default)]
 pub struct Renewal {
-    /// `None` for as long as originally.
+    /// How long the new certificates are valid; `None` for the period in the plan.
     pub days: Option<u16>,
-    /// The names that also get a new key.
+    /// The names of the principals that also get a new key.
     pub new_keys: Vec<String>,
     pub ca_step: Option<CaStep>,
 }
 
-/// The steps that replace a CA, in their order.
+/// The steps that replace a CA, in the sequence in which they are taken.
 #[derive(Debug, Clone, Copy)]
 pub enum CaStep {
     Add(Ca),
@@ -35,7 +36,7 @@ pub enum CaStep {
 }
 
 impl CaStep {
-    /// As it is typed on the command line, and stored in the marker of a pending step.
+    /// The step as a command-line flag, which is also the text of its marker while it is pending.
     fn flag(self) -> String {
         match self {
             Self::Add(ca) => format!("--add-ca {}", ca.name()),
@@ -45,16 +46,17 @@ impl CaStep {
     }
 }
 
-/// Certificates that were put into the folders. Each failure was a [`Warning::NoCertificate`].
+/// The result of putting certificates into the folders. Each failure was reported as a [`Warning::NoCertificate`].
 pub struct Placed {
-    /// All that were due.
+    /// The principals that were to get a certificate. `count` says how many did.
     pub principals: Vec<Principal>,
     pub count: usize,
 }
 
 pub struct Renewed {
     pub plan: Plan,
-    /// With the time at which the first expires. Adding or dropping a CA issues none.
+    /// The new certificates, and when the first of them expires. `None` after adding or dropping a CA,
+    /// which issues no certificate.
     pub issued: Option<(Placed, String)>,
 }
 

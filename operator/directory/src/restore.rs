@@ -1,4 +1,4 @@
-//! The directory of a cluster that takes the place of a lost one.
+//! Writes the directory of a cluster that takes the place of a lost one.
 //!
 //! The new cluster has a new ID, but the same certificates and master key.
 //! The old directory is only read.
@@ -29,11 +29,11 @@ use std::path::Path;
 
 pub struct Successor {
     pub plan: Plan,
-    /// The keys of the nodes on new hosts.
+    /// The principals of the nodes on new hosts.
     pub added: Vec<Principal>,
 }
 
-/// Writes the directory `to` from the lost cluster's `dir`. Without `hosts`, it keeps the old ones.
+/// Writes the directory `to` from the lost cluster's `dir`. If `hosts` is empty, the old hosts are kept.
 pub fn write_successor(
     dir: &Path,
     to: &Path,
@@ -104,7 +104,7 @@ pub fn write_successor(
     Ok(Successor { plan, added })
 }
 
-/// Keeps the nodes on these hosts, and gives each other host a new one.
+/// Makes `hosts` the plan's hosts. A host that had a node keeps it, and each other host gets a new node.
 fn change_hosts(plan: &mut Plan, hosts: &[Host], warn: Warn<'_>) -> JobResult<()> {
     if hosts.len() > VOTERS_MAX {
         return Err(usage(format!(
@@ -144,7 +144,7 @@ fn former_cluster(old: &Plan, dir: &Path) -> Result<FormerCluster> {
     let mut ids = vec![old.cluster_id.clone()];
     let mut hosts: Vec<_> = old.nodes.iter().map(|node| node.host.clone()).collect();
     hosts.extend(nodes_of_folders(dir)?.into_values().flatten());
-    // An unfinished restore may not have stopped its own predecessors.
+    // If the lost cluster was itself an unfinished restore, the nodes of its predecessors may still run.
     if let Some(earlier) = &old.restores
         && !Record::read(dir)?.is_complete(dir)
     {
@@ -186,7 +186,8 @@ fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
     Ok(record)
 }
 
-/// The machine of an old node by its address, if the new plan gives its name to another one.
+/// If the new plan uses an old node's host name for another address, returns the old machine by its
+/// address. The name would lead to the new machine, while the old node may still run.
 fn left_behind(host: &Host, new: &Plan) -> Option<Host> {
     let address = host
         .source_ip()

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Each common name, with the SHA-256 fingerprints of its certificates in hexadecimal.
+/// The common name of each retired caller, with the SHA-256 fingerprints of its certificates in hexadecimal.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Retired(pub BTreeMap<String, BTreeSet<String>>);
 
@@ -30,7 +30,7 @@ impl Retired {
         })
     }
 
-    /// Removes the entries for these certificates, and returns their names.
+    /// Removes the retired callers' entries from the policy, and returns the names of those entries.
     pub fn withdraw_from(&self, policy: &mut Policy) -> Vec<String> {
         let withdrawn = policy.clients.extract_if(.., |client| self.has(client));
         withdrawn.map(|client| client.name).collect()
@@ -40,7 +40,7 @@ impl Retired {
         let Some(certificate) = &client.certificate else {
             return false;
         };
-        // The entry's own name counts last, because it may have been given to a new certificate.
+        // Use the entry's own name only as a last resort, because the entry may now be for a new certificate.
         match (&certificate.common_name, certificate.fingerprint) {
             (Some(name), _) => self.0.contains_key(name),
             (None, Some(fingerprint)) => {

@@ -1,4 +1,4 @@
-//! The history of a directory, by which an outdated copy is recognised.
+//! The history of a directory's changes. It reveals an outdated copy, which would undo changes on the hosts.
 //!
 //! A revision's id depends only on its predecessor and on the directory's content. So two copies
 //! agree for as long as the same is done to both.
@@ -45,7 +45,7 @@ impl Revision {
 }
 
 impl Revisions {
-    /// A directory of an earlier release has none.
+    /// Reads the list in `dir`. A missing file, as in a directory of an earlier release, gives an empty list.
     pub fn read(dir: &Path) -> Result<Self> {
         let file = dir.join(FILE);
         let text = match consigner_base::text::read(&file, FILE_BYTES_MAX) {
@@ -64,7 +64,7 @@ impl Revisions {
         }
     }
 
-    /// Writes the list into each of the folders that lacks it.
+    /// Writes the list into each of the folders that does not have this very list yet.
     pub fn write(&self, folders: &[PathBuf]) -> Result<()> {
         for folder in folders
             .iter()
@@ -101,7 +101,8 @@ impl Revisions {
         });
     }
 
-    /// Makes this copy a successor of the one that wrote `other`, which is outdated from then on.
+    /// Makes this list descend from the revision `other`, so that the copy of the directory that wrote
+    /// `other` counts as outdated from then on.
     pub fn supersede(&mut self, other: &Revision, content: &str) {
         if self.contains(other) {
             return;

@@ -1,4 +1,5 @@
-//! What the operator adds to all nodes: the settings in `shared.yaml`, and the files in `shared/`.
+//! What the operator adds to all nodes: the settings in `shared.yaml`, and the files in `shared/`. The
+//! nodes' folders are generated, so this is where a change survives the next update.
 
 use crate::plan::{Node, PLAN_FILE, Plan};
 use crate::settings::overlay::Overlay;
@@ -16,7 +17,7 @@ use std::path::Path;
 pub const SETTINGS_FILE: &str = "shared.yaml";
 pub const FOLDER: &str = "shared";
 
-/// Leaves room for what a node's configuration adds.
+/// The size limit of `shared.yaml`. It leaves room for the generated settings in a node's configuration.
 const SETTINGS_BYTES_MAX: u64 = config::FILE_BYTES_MAX / 2;
 
 /// Settings that `shared.yaml` must not override. The balancer's file, the profiles and the
@@ -134,7 +135,8 @@ pub fn admits_by_policy(plan: &Plan) -> bool {
             .is_ok_and(|settings| settings.texts("api.clients") == [ClientPolicy::BY_POLICY])
 }
 
-/// Only a warning, because the client may be added later, or have a certificate from elsewhere.
+/// Warns if `api.preferred-client` names no active client. This is not an error, because the client may be
+/// added later, or have a certificate from elsewhere.
 pub fn warn_of_unknown_preferred_client(plan: &Plan, warn: Warn<'_>) -> Result<()> {
     for name in settings(plan)?.texts("api.preferred-client") {
         if !plan.active_clients().any(|client| *client == name) {
@@ -171,7 +173,7 @@ fn config_problems(file: &Path, document: Tree) -> Vec<Problem> {
         |(key, reason): (&str, &str)| Problem::new(settings.origin(key), key, reason.to_owned());
 
     match config::resolve(&settings) {
-        // `init` accepts no network without a clock.
+        // The network has a clock, because `init` accepts none without a genesis time.
         Ok(loaded) => loaded
             .config
             .threshold_conflicts(true)
@@ -187,8 +189,8 @@ pub fn node_config(plan: &Plan, node: &Node) -> Result<String> {
     node_overlay(plan, node)?.write_into(&texts::base_node_config(plan, node))
 }
 
-/// A node whose metrics the shared settings open also serves them under its own name, because a
-/// list of hosts in that file lacks those that come later.
+/// The shared settings for one node. If they open the metrics to other machines, the node's own name is
+/// added to `metrics.host-allowlist`, because a list in `shared.yaml` lacks the nodes that are added later.
 pub fn node_overlay(plan: &Plan, node: &Node) -> Result<Overlay> {
     const HOSTS: &str = "metrics.host-allowlist";
     let settings = settings(plan)?;

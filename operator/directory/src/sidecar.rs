@@ -12,7 +12,7 @@ use consigner_net::IpAllowlist;
 /// The file in a client's folder that opens its sidecar's metrics to Prometheus.
 pub const METRICS_FILE: &str = "metrics.yaml";
 
-/// Two above the sidecar's own port, as on a node.
+/// The port of a sidecar's metrics. It is two above the sidecar's own port, as on a node.
 const METRICS_PORT: u16 = 9902;
 
 /// A client as the operator names it: `NAME`, or `NAME=HOST`.
@@ -44,7 +44,7 @@ impl Client {
         })
     }
 
-    /// Like [`Self::parse`], but a bare name does not forget a host by accident.
+    /// Like [`Self::parse`], but requires the `=`, so that a bare name does not remove a client's host by accident.
     pub fn parse_change(text: &str) -> Result<Self, String> {
         if !text.contains('=') {
             return Err("write NAME=HOST, or NAME= to forget the client's machine".to_owned());
@@ -53,7 +53,7 @@ impl Client {
     }
 }
 
-/// Records the machines of these clients, or forgets them.
+/// Records the host of each of these clients in the plan, or removes it if the client has none.
 pub fn set_hosts(plan: &mut Plan, clients: &[Client], warn: Warn<'_>) -> JobResult<()> {
     for Client { name, host } in clients {
         if !plan.active_clients().any(|known| known == name) {
@@ -82,7 +82,8 @@ pub fn set_hosts(plan: &mut Plan, clients: &[Client], warn: Warn<'_>) -> JobResu
     Ok(())
 }
 
-/// Only a warning, because the machine may call the nodes from another address.
+/// Warns if the nodes' allowlist lacks a client's host. This is not an error, because the machine may call
+/// the nodes from another address.
 fn warn_if_not_allowed(plan: &Plan, host: &Host, warn: Warn<'_>) -> JobResult<()> {
     let Some(address) = host.address().filter(|address| !address.is_loopback()) else {
         return Ok(());
@@ -98,8 +99,8 @@ fn warn_if_not_allowed(plan: &Plan, host: &Host, warn: Warn<'_>) -> JobResult<()
     Ok(())
 }
 
-/// The name and the text of the file that lets the nodes' Prometheus read this client's sidecar too. Once it
-/// exists, it stays, so that the sidecar also learns when the metrics are closed.
+/// The path and text of the file that opens a client's sidecar's metrics to the same callers as the nodes'. Once
+/// the file exists, it is emptied rather than dropped, so that the sidecar also learns when the metrics are closed.
 pub fn metrics_file(
     plan: &Plan,
     client: &str,

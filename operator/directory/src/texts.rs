@@ -14,7 +14,8 @@ use std::path::Path;
 pub const POLICY_FILE: &str = "admin/policy.yaml";
 pub const HAPROXY_FILE: &str = "haproxy/haproxy.cfg";
 
-/// The example is the only source of the balancer's timeouts and checks.
+/// The example configuration from which the balancer's file is made, so that its timeouts and checks are
+/// defined in one place.
 const HAPROXY_EXAMPLE: &str = include_str!("../../../deploy/haproxy/haproxy.cfg");
 
 pub const EXECUTABLE: Mode = Mode::Exact(0o755);
@@ -22,7 +23,8 @@ pub const EXECUTABLE: Mode = Mode::Exact(0o755);
 /// Where the example expects the balancer's certificates.
 pub const HAPROXY_CERTIFICATES: &str = "/etc/haproxy/consigner";
 
-/// Repeated on each `server` line, because HAProxy 2.6 ignores it in `default-server`.
+/// The option that limits how long a node may leave data unacknowledged. It is repeated on each `server`
+/// line, because HAProxy 2.6 ignores it in `default-server`.
 const HAPROXY_ACK_TIMEOUT: &str = "tcp-ut 2s";
 
 /// Appended after the `server` lines if any node is addressed by a DNS name. 24 days is about the longest
@@ -148,8 +150,8 @@ fn listen_socket(plan: &Plan, node: &Node, port_offset: u16) -> SocketAddr {
     )
 }
 
-/// A name may resolve to any address of the machine, so bind to all of them. Binding an IPv6 socket
-/// fails where IPv6 is disabled, so use it only if the plan mentions IPv6.
+/// The address on which a node listens. A host name may resolve to any address of the machine, so the default is
+/// all of them. Binding an IPv6 socket fails where IPv6 is disabled, so use it only if the plan mentions IPv6.
 fn listen_address(plan: &Plan, node: &Node) -> IpAddr {
     let any = if uses_ipv6(plan) {
         Ipv6Addr::UNSPECIFIED.into()
@@ -246,7 +248,8 @@ pub fn client_profile_file(client: &str) -> String {
     format!("clients/{client}/profile.yaml")
 }
 
-/// The sidecar's installer tells client and cluster by the first line, so that line must not change.
+/// The profile of a client's sidecar. The installer identifies the client and the cluster by the first
+/// line, so that line must not change.
 pub fn client_profile(plan: &Plan, client: &str) -> String {
     format!(
         "# Client {client} of cluster {}\n# For `consigner connect --profile`.\n{}",
@@ -286,7 +289,7 @@ pub fn profile(plan: &Plan, admin: &str) -> String {
     } else {
         ""
     };
-    // Older programs refuse a profile with this key.
+    // Write `beacon-url` only if it is needed, because older programs refuse a profile with this key.
     let beacon_urls = if plan.beacon_urls.is_empty() {
         String::new()
     } else {

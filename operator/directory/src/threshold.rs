@@ -51,7 +51,8 @@ pub fn holder_lists(plan: &Plan) -> Result<Vec<(String, String)>> {
         .collect())
 }
 
-/// Gives the administrators of an existing directory marked certificates, or requests for them.
+/// Reissues the administrators' certificates with the mark for threshold keys. If the operator's own CA
+/// signs, writes certificate requests instead.
 pub fn mark_admins(plan: &Plan, batch: &mut Batch, warn: Warn<'_>) -> Result<()> {
     let admins = admins(plan);
     let issuers = plan

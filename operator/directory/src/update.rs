@@ -1,4 +1,5 @@
-//! Regenerates the folders after a change of the shared settings, or without some nodes or callers.
+//! Changes an existing directory, and regenerates its folders. An update always takes up the shared
+//! settings, and can also remove nodes, retire or revoke callers, and rotate the master key.
 
 use crate::batch::Batch;
 use crate::certificates::{Issuers, enroll};
@@ -14,7 +15,8 @@ use crate::{backups, derive, lockout, master_key, revoke, shared, threshold};
 use consigner_client::job::{JobResult, usage};
 use std::path::Path;
 
-/// The flags of `consigner init update` explain the fields. The default only follows the shared settings.
+/// The changes to make. Each field matches a flag of `consigner init update`, whose help explains it. The
+/// default only takes up the shared settings and files.
 #[derive(Debug, Default)]
 pub struct Changes {
     pub remove: Vec<u64>,

@@ -1,10 +1,11 @@
-//! What the operator should know, although the job goes on.
+//! Warnings: what the operator should know, although the job goes on. Jobs print nothing, so each warning
+//! is a value that the caller puts into words.
 
 use crate::principal::Ca;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-/// Receives each warning at once, because a later step of the job may fail.
+/// The callback for warnings. It gets each at once, so that none is lost if a later step of the job fails.
 pub type Warn<'a> = &'a dyn Fn(Warning);
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! What a job tells the operator while it runs, and what it asks.
+//! The interface between a job and the operator. Jobs print nothing and read no input, so they pass events
+//! and questions to a [`Console`] that the caller supplies.
 
 use consigner_client::job::JobResult;
 use consigner_keys::source::Progress;
@@ -6,33 +7,35 @@ use consigner_rules::PublicKey;
 use serde::Serialize;
 use std::path::Path;
 
+/// Shows a job's progress to the operator, and asks for consent.
 pub trait Console {
     fn tell(&self, event: Event<'_>);
-    /// Fails unless the operator agrees. The job has changed nothing by then.
+    /// Asks the operator, and fails unless the answer is yes. A job asks before it has changed anything.
     fn confirm(&self, question: Question<'_>) -> JobResult<()>;
 }
 
+/// Something that a job reports while it runs.
 #[derive(Clone, Copy)]
 pub enum Event<'a> {
     /// A remark of a key source, a node or a holder.
     Warning(&'a str),
-    /// The job tries again, for this reason.
+    /// The job is waiting to try again, for this reason.
     Waiting(&'a str),
     /// This file among the histories is a client's own database, which is not read.
     SkippedDatabase(&'a Path),
-    /// The history names so many validators without any record.
+    /// The history names this many validators without any record.
     Unrecorded(usize),
-    /// This node gets no secret, for the reason in the text.
+    /// A node has failed the trust check and gets no secret. The text names the node and the reason.
     NotTrusted(&'a str),
     Splitting {
         holders: usize,
     },
-    /// So many keys that sign now get new shares, and pause until the next epoch.
+    /// This many keys that sign now will get new shares, and pause until the next epoch.
     NewShares(usize),
     Decrypted(&'a Progress),
     /// A signal has come. The batch is finished first, so that no key is left without shares.
     FinishingBatch,
-    /// The operator has accepted a key that no source has.
+    /// The request's `accept` list names a key that no source has.
     AcceptedUnknownKey(PublicKey),
     Imported(&'a KeyOutcome),
     /// The import of some keys has failed, but they may sign here all the same.
@@ -46,12 +49,12 @@ pub enum Event<'a> {
     },
     /// Something that the operator must know before agreeing to a move.
     MoveWarning(&'a str),
-    /// A batch of so many keys has reached this stage of its move.
+    /// A batch of this many keys has reached this stage of its move.
     Moving(usize, Stage),
     Moved(&'a MoveOutcome),
 }
 
-/// A key has no signer from the first stage of its move to the last.
+/// A stage in the move of a batch. Its keys have no signer from the first stage to the last.
 #[derive(Debug, Clone, Copy)]
 pub enum Stage {
     DisablingInWeb3Signer,
@@ -61,16 +64,18 @@ pub enum Stage {
     EnablingInWeb3Signer,
 }
 
+/// A step that needs the operator's consent, because it could give a key two signers.
 #[derive(Debug, Clone, Copy)]
 pub enum Question<'a> {
-    /// The holders are new, so only the log says that these keys are the cluster's.
+    /// A repair would give shares to these keys. The holders are new, so only the log says that they are
+    /// the cluster's.
     Unconfirmed(&'a [PublicKey]),
-    /// An import that repairs keys would also add these.
+    /// An import that repairs some of the cluster's keys would also add the keys in `added`.
     AlsoAdds {
         repaired: usize,
         added: &'a [PublicKey],
     },
-    /// The history lets these deleted keys back in.
+    /// These keys were deleted from the cluster, and the given history would let them back in.
     Returning(&'a [PublicKey]),
     /// The cluster could not be asked which keys are deleted, for this reason.
     MayReturn(&'a str),
@@ -110,7 +115,7 @@ pub struct MoveOutcome {
     pub seconds_without_signer: Option<f64>,
 }
 
-/// For tests of what no operator watches.
+/// A console for tests, which shows nothing and agrees to everything.
 #[cfg(test)]
 pub(crate) struct Silent;
 

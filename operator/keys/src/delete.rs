@@ -8,7 +8,8 @@ use consigner_rules::PublicKey;
 use consigner_wire::Deletion;
 use std::path::Path;
 
-/// Returns only once the history is in the new `history_file`, if there is one.
+/// Deletes the keys. If a `history_file` is given, it must not exist yet, and the call succeeds only once
+/// the history is durably written to it.
 pub async fn delete(
     client: &ClusterClient,
     public_keys: &[PublicKey],

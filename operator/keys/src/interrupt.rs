@@ -1,4 +1,5 @@
-//! Lets a command finish a step that must not be cut off.
+//! Defers the signals that end the process, so that a job can finish a step that must not be cut off. For
+//! example, a threshold key cannot sign between its stop and the arrival of its new shares.
 
 use futures::stream::{self, StreamExt as _};
 use signal_hook::flag::register_conditional_default;
@@ -12,7 +13,8 @@ const SIGNALS: [SignalKind; 3] = [
     SignalKind::hangup(),
 ];
 
-/// A handler cannot be removed, so [`stop_deferring`] adds one that ends the process while this is set.
+/// Whether a signal ends the process. A signal handler cannot be removed, so [`stop_deferring`] adds
+/// another that ends the process while this flag is set.
 static ENDS_ON_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Runs `work` to its end, and calls `on_signal` for each SIGINT, SIGTERM or SIGHUP meanwhile. A
@@ -47,7 +49,8 @@ pub fn stop_deferring() -> std::io::Result<()> {
     Ok(())
 }
 
-/// As SIGHUP is under `nohup`. Only Linux tells this without unsafe code.
+/// Whether the process ignores this signal, as it does SIGHUP under `nohup`. Only Linux reveals that
+/// without unsafe code; elsewhere the answer is `false`.
 fn is_ignored(kind: SignalKind) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status

@@ -1,5 +1,5 @@
-//! Moves all keys under one data key of the chosen sealer, while the
-//! cluster keeps signing.
+//! Reseals all keys under one data key of the chosen sealer, so that an old master key can be retired. The
+//! cluster keeps signing meanwhile.
 //!
 //! Every step is one replicated command, so the rewrap may be stopped and repeated at any point.
 //! The nodes do the sealing; no secret reaches this process.
@@ -27,10 +27,10 @@ const ROUNDS_MAX: u32 = 10;
 /// How often members that are not ready are asked again.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How often the reason for the wait is told.
+/// How often the console is told the reason for the wait.
 const EXPLAIN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a split waits for a member. All of them have just answered.
+/// How long the erasure after a split waits for a member. It is short, because all members have just answered.
 const ERASURE_PATIENCE: Duration = Duration::from_secs(20);
 
 pub struct RewrapTerms {
@@ -60,8 +60,8 @@ pub struct RewrapReport {
     pub erased_on: Vec<u64>,
 }
 
-/// Replaces the data keys and erases them. They open the whole keys that the nodes' disks still have after
-/// a split.
+/// Replaces the data keys, and erases the old ones. After a split, the nodes' disks still have the sealed
+/// whole keys, which the old data keys could open.
 pub(crate) async fn erase_former_keys(console: &dyn Console, client: &ClusterClient) -> Result<()> {
     let terms = RewrapTerms {
         to: None,
@@ -71,7 +71,8 @@ pub(crate) async fn erase_former_keys(console: &dyn Console, client: &ClusterCli
     rewrap(console, &terms, client, &mut RewrapReport::default()).await
 }
 
-/// Fills in the `report` as it goes, because a failure leaves part of the work done.
+/// Moves all keys under one data key, and removes and erases the others. Fills in `report` as it goes,
+/// because a failure leaves part of the work done.
 pub async fn rewrap(
     console: &dyn Console,
     terms: &RewrapTerms,
@@ -93,8 +94,8 @@ pub async fn rewrap(
     })
     .await?;
 
-    // First, because `init update --drop-old-master-keys` takes a new data key as the sign that no
-    // share needs the old master key.
+    // Move the shares first, because `init update --drop-old-master-keys` takes a new data key as the sign
+    // that no share needs the old master key.
     report.shared = rewrap_shares(console, terms, client, &views, &report.sealer).await?;
 
     let existing_ids: Vec<String> = views[0]
@@ -159,8 +160,10 @@ pub async fn rewrap(
 
 type MemberView = (u64, DataKeys);
 
-/// Has each holder of threshold keys move its shares. They are not in the log, and a holder takes
-/// its master key only from its own configuration. Returns how many each has moved at least.
+/// Has each holder reseal its shares under its current master key. This is a separate step, because shares
+/// are not in the log, and a holder takes its master key only from its own configuration.
+///
+/// Returns the smallest number of shares that a holder has open, or `None` with whole keys.
 async fn rewrap_shares(
     console: &dyn Console,
     terms: &RewrapTerms,

@@ -1,4 +1,5 @@
-//! An answer that not every host has confirmed.
+//! A value together with the reasons to doubt it. With threshold keys, an answer that the hosts have not
+//! confirmed may be a lie, so a caller must not be able to use it without noticing.
 
 use crate::CallError;
 use consigner_base::error::one_line;
@@ -21,7 +22,7 @@ impl<T> Checked<T> {
         }
     }
 
-    /// Fails if there is a doubt.
+    /// Returns the value, or an error if there is any doubt about it.
     pub fn certain(self) -> Result<T, CallError> {
         if self.doubts.is_empty() {
             return Ok(self.value);
@@ -32,13 +33,13 @@ impl<T> Checked<T> {
         })
     }
 
-    /// The value. Its doubts are added to those that the caller will report.
+    /// Returns the value, and appends its doubts to `doubts`, which the caller must report.
     pub fn take(self, doubts: &mut Vec<String>) -> T {
         doubts.extend(self.doubts);
         self.value
     }
 
-    /// The value, for a caller that can do no harm with a wrong one, and says why.
+    /// Returns the value and drops its doubts. `_because` tells the reader why a wrong value does no harm.
     pub fn despite_doubts(self, _because: &'static str) -> T {
         self.value
     }
@@ -58,6 +59,7 @@ impl<T> Checked<T> {
         }
     }
 
+    /// Wraps `value`, with the error of `check` as its doubt if the check has failed.
     pub(super) fn after(value: T, check: Result<(), CallError>) -> Self {
         Self::doubted(value, check.err().map(|error| one_line(&error)))
     }

@@ -1,4 +1,7 @@
-//! Reads and raises what validators have signed.
+//! Reads and raises the record of what validators have signed.
+//!
+//! With threshold keys, the log and each holder keep their own watermarks. So a read compares several
+//! hosts, and a raise goes to the holders as well as to the log.
 
 pub use crate::records::KeySelection;
 
@@ -17,10 +20,12 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long the nodes may differ about keys that go on signing.
+/// How long a read of watermarks is repeated until two nodes agree. They may differ for a moment, because
+/// the keys go on signing.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The minimal interchange for another signer.
+/// Exports the minimal interchange file for another signer. With threshold keys, the holders' watermarks
+/// are merged into the log's history, and what they do not confirm becomes a doubt.
 pub async fn export(
     client: &ClusterClient,
     selection: &KeySelection,
@@ -47,7 +52,7 @@ pub async fn export(
         KeySelection::These(keys) => holders.census_of(keys.iter().copied()).await,
     };
 
-    // Its cause is usually the same for all keys.
+    // Keep only the first doubt, because the cause is usually the same for all keys.
     let mut doubt = census.holders.enough().err().map(|error| error.to_string());
     for (key, reports) in &census.keys {
         let history = histories
@@ -76,7 +81,8 @@ pub async fn export(
     Ok(Checked::doubted(value, doubts))
 }
 
-/// The minimal interchange as the log has it. With threshold keys, no other signer may rely on it.
+/// Returns the minimal interchange from the log alone. With threshold keys it lacks the holders'
+/// watermarks, so it must not be given to another signer; use [`export`] for that.
 pub async fn logged(
     client: &ClusterClient,
     selection: &KeySelection,
@@ -114,7 +120,7 @@ async fn agreed_history(
     ))
 }
 
-/// See [`records::recorded`].
+/// Like [`records::recorded`]. With threshold keys, the page is doubted unless two nodes return the same.
 pub async fn page(
     client: &ClusterClient,
     after: &str,
@@ -130,7 +136,7 @@ pub async fn page(
     Ok(Checked::after(page, check))
 }
 
-/// The log's watermarks.
+/// Returns the log's watermarks. With threshold keys, they are doubted unless two nodes agree on them.
 pub async fn watermarks(
     client: &ClusterClient,
     selection: &KeySelection,
@@ -174,7 +180,8 @@ pub async fn pass_to_holders(client: &ClusterClient, keys: &[PublicKey]) -> Resu
     holders.raise(&histories.collect::<Vec<_>>(), false).await
 }
 
-/// See [`admin::import`].
+/// Like [`admin::import`]. With threshold keys, the merged histories also raise the holders' watermarks,
+/// and a failure to do so is returned as a doubt.
 pub async fn import(
     client: &ClusterClient,
     file: Bytes,
@@ -187,7 +194,8 @@ pub async fn import(
         let Some(holders) = holders_to_tell(client).await? else {
             return Ok(());
         };
-        // Holders never lower a watermark, so an honest node must have checked the chain.
+        // Holders never lower a watermark, so a file of another chain must not reach them. Repeat the
+        // import on the listed nodes first, so that an honest one has checked it.
         holders
             .confirm(async |node| Ok(is_repetition(&report.data, &merge(node).await?.data)))
             .await?;
@@ -206,7 +214,8 @@ pub async fn import(
     Ok(Checked::after(report, check))
 }
 
-/// The first import may have erased the records that prove two signers.
+/// Whether `again` is what a node reports when the import that gave `first` is repeated. Only the first
+/// report may have found two signers, because that import may have replaced the records that prove it.
 fn is_repetition(first: &[ImportedHistory], again: &[ImportedHistory]) -> bool {
     let is_same = |(first, again): (&ImportedHistory, &ImportedHistory)| {
         first.pubkey == again.pubkey
@@ -218,7 +227,8 @@ fn is_repetition(first: &[ImportedHistory], again: &[ImportedHistory]) -> bool {
     first.len() == again.len() && first.iter().zip(again).all(is_same)
 }
 
-/// See [`records::raise`].
+/// Like [`records::raise`]. With threshold keys, the holders' watermarks are raised too, and a failure to
+/// do so is returned as a doubt.
 pub async fn raise(
     client: &ClusterClient,
     marks: &Marks,
@@ -259,7 +269,8 @@ pub async fn raise(
     Ok(Checked::after(raised, check))
 }
 
-/// The keys for which a raise of all keys goes to the holders.
+/// The keys to raise at the holders when the selection is [`KeySelection::All`]. A key that too few hosts
+/// know is left out, with a doubt.
 async fn all_keys(
     holders: &Holders<'_>,
     raised: &Raised,
@@ -293,7 +304,8 @@ async fn all_keys(
     Ok(Checked::doubted(keys, doubt))
 }
 
-/// The validators go on signing, so the second answer may have higher watermarks.
+/// Whether `again` is what a node reports when the raise that gave `first` is repeated. The validators go
+/// on signing, so the second answer may have higher watermarks.
 fn is_same_raise(first: &Raised, again: &Raised, wanted: &Marks) -> bool {
     let mut rows = first.data.iter().zip(&again.data);
     first.dry_run == again.dry_run
@@ -307,7 +319,8 @@ fn is_same_raise(first: &Raised, again: &Raised, wanted: &Marks) -> bool {
         })
 }
 
-/// See [`records::set_high_watermark`]. Holders have no high watermark.
+/// Like [`records::set_high_watermark`], and with threshold keys two nodes must confirm the change. The
+/// holders are not told, because they have no high watermark.
 pub async fn set_high_watermark(
     client: &ClusterClient,
     watermark: Option<&HighMark>,

@@ -1,4 +1,5 @@
-//! The cluster's keys, and where each is open.
+//! Lists the cluster's keys, and the nodes that have unsealed each. With threshold keys, a key can sign
+//! although the log lacks it, so the list is checked against the holders.
 
 use super::{View, reported_by_nodes};
 use crate::{CallError, ClusterClient, keys};
@@ -13,12 +14,12 @@ use std::collections::BTreeMap;
 const NOT_ASKED: &str = "the holders answer only an operator whose certificate is marked for threshold keys, and is \
      named in their keys.threshold.admins; `consigner apply` brings a new name to them";
 
-/// As `consigner keys list --json` prints it.
+/// The cluster's keys. Its serialized form is the output of `consigner keys list --json`.
 #[derive(Debug, Default, Serialize)]
 pub struct KeyList {
     pub data: Vec<ListedKey>,
     pub endpoints: Vec<ListingEndpoint>,
-    /// Why further keys might sign here.
+    /// Reasons why the list may lack keys that can sign in this cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub doubts: Vec<String>,
     /// Where the holders contradict the log.
@@ -40,7 +41,7 @@ pub struct ListedKey {
     pub sources: Option<InSources>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<Held>,
-    /// Each endpoint says this of itself.
+    /// The endpoints that have unsealed the key, each according to its own answer.
     pub open_on: Vec<String>,
 }
 
@@ -105,7 +106,8 @@ impl KeyList {
         Ok(())
     }
 
-    /// Replaces the endpoints' keys with those of the view.
+    /// Replaces the keys that the endpoints have listed with those that may sign according to `view`. Warns
+    /// about each endpoint whose number of keys differs from the log's.
     fn keep_to(&mut self, view: &View) {
         let logged = view.keys().keys().filter_map(|key| view.entry(key)).count();
         for ListingEndpoint { url, keys, .. } in &self.endpoints {
@@ -132,7 +134,8 @@ impl KeyList {
 }
 
 impl ListedKey {
-    /// Only the holders have a key without an entry.
+    /// Describes a key by its `entry` in the log. A key without one is known only to the holders, and so is
+    /// a threshold key.
     fn new(pubkey: PublicKey, entry: Option<&KeyEntry>) -> Self {
         Self {
             pubkey,

@@ -1,5 +1,5 @@
-//! What the hosts say together. The commands that decide about keys read the cluster only through
-//! this module, and import and delete through [`crate::keys`]; `cli/tests/layers` sees to that.
+//! Calls whose answers are checked against several hosts. Jobs that decide about keys read the cluster only
+//! through this module, and import and delete through [`crate::keys`]; `cli/tests/layers` enforces that.
 //!
 //! With whole keys every node has all keys, so one node's answer is the cluster's. With threshold
 //! keys any one host may lie, and three rules hold:
@@ -7,7 +7,7 @@
 //! * One host's word can stop a command, which then names that host. It never lets a key sign, and
 //!   is never written to other hosts.
 //! * What the operator says to protect a key reaches the holders, not only the log.
-//! * A doubt is never exit code 0. It comes as an error, or in a [`Checked`].
+//! * A doubt never passes for success. It is returned as an error, or in a [`Checked`].
 
 mod checked;
 pub mod history;
@@ -28,7 +28,8 @@ use consigner_wire::holder_health::HolderHealth;
 pub const UNMARKED: &str = "this certificate is not marked for threshold keys, so it cannot reach their holders. \
      Use the newest administrator's folder";
 
-/// A fact from the cluster's status. With threshold keys, each node speaks only for itself.
+/// Reads one fact from the cluster's status. With threshold keys, each listed node is asked for its own
+/// part of the status, and two must agree. If only one answers, the fact is doubted.
 pub async fn fact<T: Clone + PartialEq>(
     client: &ClusterClient,
     read: impl Fn(&ClusterStatus) -> T,
@@ -49,7 +50,8 @@ pub async fn fact<T: Clone + PartialEq>(
     ))
 }
 
-/// With threshold keys, fails unless the status of two nodes agrees with the one that is shown.
+/// With threshold keys, fails unless `agrees` accepts the status of two listed nodes. With whole keys, does
+/// nothing.
 pub async fn confirm_status(
     client: &ClusterClient,
     agrees: impl Fn(&ClusterStatus) -> bool,
@@ -57,7 +59,7 @@ pub async fn confirm_status(
     confirm(client, async |node| Ok(agrees(&admin::status(node).await?))).await
 }
 
-/// The number of listed holders, once all of them answer.
+/// Returns the number of listed holders, which is 0 with whole keys. Fails unless all of them answer.
 pub async fn reach_holders(client: &ClusterClient) -> Result<usize, CallError> {
     match client.holders()? {
         Some(holders) => Ok(holders.inspect(&[], false).await.all()?.len()),
@@ -65,8 +67,10 @@ pub async fn reach_holders(client: &ClusterClient) -> Result<usize, CallError> {
     }
 }
 
-/// What the nodes say of their holders, for a caller that cannot ask those. `None` without threshold
-/// keys. A role that may not read the status must still work with whole keys, so it gets `None` too.
+/// Returns what the nodes report about their holders, for a caller that cannot ask the holders itself.
+///
+/// Returns `None` with whole keys. Also returns `None` if the caller may not read the status, because such
+/// a role must still work with whole keys.
 pub async fn reported_by_nodes(client: &ClusterClient) -> Result<Option<HolderHealth>, CallError> {
     match admin::status(client).await {
         Ok(status) => Ok(ClusterHealth::of(&status).holders),
@@ -75,7 +79,7 @@ pub async fn reported_by_nodes(client: &ClusterClient) -> Result<Option<HolderHe
     }
 }
 
-/// See [`Holders::confirm`].
+/// Runs [`Holders::confirm`] if there are holders. With whole keys, one node's answer needs no confirmation.
 async fn confirm(
     client: &ClusterClient,
     agrees: impl AsyncFn(&ClusterClient) -> Result<bool, CallError>,
@@ -86,7 +90,8 @@ async fn confirm(
     }
 }
 
-/// The holders that must hear of a change. Fails if there are some that this caller cannot reach.
+/// Returns the holders that a change must also reach, or `None` with whole keys. Fails if the nodes report
+/// holders, but the caller's certificate is not marked for threshold keys.
 async fn holders_to_tell(client: &ClusterClient) -> Result<Option<Holders<'_>>, CallError> {
     if !client.has_threshold_keys() && matches!(reported_by_nodes(client).await, Ok(Some(_))) {
         return Err(CallError::Holders {

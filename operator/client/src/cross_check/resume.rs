@@ -1,4 +1,8 @@
-//! Sets or corrects the floors of the log and of the holders.
+//! The calls of `cluster resume`, which ends a pause, corrects floors and changes holds.
+//!
+//! With threshold keys, the log and each holder have floors of their own, and any one member can change the
+//! log's. So the holders are told directly, and each difference that remains is returned as a doubt.
+//! `consigner_safety::resume` decides the sequence of calls.
 
 use super::{Checked, fact, holders_to_tell};
 use crate::holders::{Census, Holders};
@@ -18,19 +22,20 @@ use http::StatusCode;
 const SEEMS_STALLED: &str = "the holders have not taken the log's floor, because it would refuse the votes of a \
      stalled chain. Repeat the command with --beacon-url or --justified-epoch instead of --at-epoch";
 
+/// The floors that the operator asks for, and what is known about the chain's justified epoch.
 pub struct FloorRequest {
     pub at: Option<Number>,
     pub justified: Justified,
     pub allow_future: bool,
     pub allow_lower_source: bool,
     pub no_other_signer: bool,
-    /// With this, a request without a justified epoch means that the chain has not stalled.
+    /// Whether a beacon node was asked. If so, the lack of a justified epoch means that the chain has not stalled.
     pub has_asked_chain: bool,
 }
 
 impl FloorRequest {
-    /// The request for the log, which also has what a pause implies. The holders get none of that, because
-    /// any member can forge a pause.
+    /// Builds the request for the log. It includes the values that follow from a pause, which the holders
+    /// do not get, because any member can forge a pause.
     fn for_log(&self, has_holders: bool) -> Resume {
         let names_an_epoch = matches!(self.at, Some(Number::Whole(_)));
         let now = self
@@ -47,11 +52,14 @@ impl FloorRequest {
     }
 }
 
+/// What a resume has achieved.
 pub enum Outcome {
     Resumed(Resumed),
-    /// No floor lasts longer than this one, but the hosts do not confirm that all keys have it.
+    /// The hosts do not confirm that all keys have the reported floor. It is only an upper bound: no floor
+    /// lasts longer.
     Lowered(Resumed),
-    /// The request has asked nothing of the log. The holders have caught up with it.
+    /// The request named neither a first nor a justified epoch, so the log is unchanged. The holders were
+    /// only told to catch up with it.
     NotStalled,
 }
 
@@ -64,7 +72,7 @@ pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallErr
     fact(client, awaits).await
 }
 
-/// Changes the holds and no floor. Only the log has holds, so no holder is told.
+/// Changes the doppelganger holds, and leaves the floors alone. Only the log has holds, so no holder is told.
 pub async fn change_holds(
     client: &ClusterClient,
     no_other_signer: bool,
@@ -76,7 +84,8 @@ pub async fn change_holds(
     client.post(path::RESUME, &request).await
 }
 
-/// With threshold keys, an empty request only has the holders catch up with the log.
+/// Sets or corrects the floors of the log and, with threshold keys, of the holders. In that case, a request
+/// without any epoch only has the holders catch up with the log.
 pub async fn resume(
     client: &ClusterClient,
     floors: &FloorRequest,
@@ -115,10 +124,10 @@ pub async fn resume(
     }));
 
     let logged = logged_floor(client).await;
-    // A repeated command finds the holders' source raised already.
+    // Look for a refused source even if this run has raised none, because an earlier run may have.
     let guesses_source = is_guess && doubts.is_empty();
     for doubt in resume::doubts(asks_log, floors.at.is_some(), guesses_source) {
-        // After a change of the log, the first doubt may be the cause of the others.
+        // If the log was changed, report only the first doubt, because it may be the cause of the others.
         if asks_log && !found.is_empty() {
             break;
         }
@@ -138,7 +147,8 @@ pub async fn resume(
     Ok(Checked::doubted(outcome, doubts.into_iter().chain(found)))
 }
 
-/// Returns the log's answer, and the first failure of a holder.
+/// Makes the `calls` in sequence. Returns the log's answer, and the first failure to confirm it or to
+/// change the holders' floors.
 async fn make_calls(
     client: &ClusterClient,
     holders: &Holders<'_>,
@@ -176,7 +186,8 @@ async fn make_calls(
     Ok((answer, failure))
 }
 
-/// A log that has no floor to correct is no failure, unless the cluster still waits.
+/// Asks one node to resume the log. Its refusal that there is no floor to correct is an error only if the
+/// cluster is still paused, because the holders may have floors that need the correction.
 async fn resume_log(client: &ClusterClient, request: &Resume) -> Result<Resumed, CallError> {
     let message = match resume_at(client, request).await? {
         Ok(resumed) => return Ok(resumed),
@@ -195,7 +206,8 @@ async fn resume_log(client: &ClusterClient, request: &Resume) -> Result<Resumed,
     })
 }
 
-/// Replaces the floor in one node's account. Only its count and its warnings stay.
+/// Replaces the floor, epoch and wait in `resumed`, which is one node's answer and may be a lie, with the
+/// values that follow from the holders' `reports` and the `logged` floor.
 fn confirmed(
     mut resumed: Resumed,
     source: Option<Epoch>,
@@ -232,7 +244,8 @@ fn confirmed(
     }
 }
 
-/// An epoch can only lower the floors of a cluster that runs.
+/// Returns a doubt if the holders sign before the epoch that was asked for. That happens in a cluster that
+/// is not paused, where an epoch can only lower the floors.
 fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
     let Some(Number::Whole(epoch)) = request.at else {
         return None;
@@ -245,7 +258,7 @@ fn missed_epoch(request: &Resume, bounds: Bounds) -> Option<String> {
     })
 }
 
-/// Says so if only the log waits for a later epoch.
+/// Returns a doubt if the log's floor lasts longer than the holders' floors.
 fn shorter_wait(bounds: Bounds, logged: Option<Floor>) -> Option<String> {
     let logged = logged.filter(|floor| bounds.fall_short_of(*floor))?;
     Some(format!(
@@ -256,7 +269,8 @@ fn shorter_wait(bounds: Bounds, logged: Option<Floor>) -> Option<String> {
     ))
 }
 
-/// Says so if the holders wait beyond the log's floor. A member can shorten only the log's floor.
+/// Returns a doubt if the holders' floors last longer than the log's. One dishonest member can cause that,
+/// because it can shorten the log's floor but not theirs.
 pub async fn longer_wait(client: &ClusterClient, logged: Option<Floor>) -> Option<String> {
     let holders = client.holders().ok()??;
     let epoch = awaited_epoch(&holders.resume_floors().await, logged)?;
@@ -266,8 +280,9 @@ pub async fn longer_wait(client: &ClusterClient, logged: Option<Floor>) -> Optio
     ))
 }
 
-/// Says so if the bounds refuse the source of a stalled chain that this floor has. The source is not named,
-/// because a member may have chosen it, and the operator could copy it.
+/// Returns a doubt if `floor` has the old source epoch of a stalled chain, and holders with these `bounds`
+/// would refuse votes with it. The text omits that epoch, because a dishonest member may have chosen it,
+/// and the operator could copy it into the next command.
 fn refused_source(census: &Census, bounds: Bounds, floor: Option<Floor>) -> Option<String> {
     let validators = census.keys.values().map(Vec::as_slice);
     bounds.refuse_source(floor?, validators).then(|| {
@@ -287,7 +302,7 @@ async fn logged_floor(client: &ClusterClient) -> Option<Floor> {
     floor.despite_doubts("the hosts that answer agree, and the calls report a silent one")
 }
 
-/// The inner error is the node's reason why the log has no floor to correct.
+/// Sends the request to one node. The inner error is the node's reason why the log has no floor to correct.
 async fn resume_at(
     node: &ClusterClient,
     request: &Resume,
@@ -302,6 +317,8 @@ async fn resume_at(
     }
 }
 
+/// Chooses the bounds for the holders' floors. `is_guess` means that nobody knows whether the chain has
+/// stalled. Outside a pause, the floors are then not raised if that would stop a validator's votes.
 async fn bounds_for_holders(
     client: &ClusterClient,
     holders: &Holders<'_>,

@@ -1,5 +1,5 @@
-//! Which keys the cluster has. Any one member can add a key to the log or take one out, so the
-//! holders are asked too.
+//! Determines which keys the cluster has. With threshold keys, any one member can add a key to the log or
+//! take one out, so the holders are asked too.
 
 use crate::holders::{Census, LoggedKeys};
 use crate::{CallError, ClusterClient, keys};
@@ -16,23 +16,24 @@ const UNCONFIRMED: &str = "too few holders confirm this key, and any one node ca
 pub struct View {
     client: ClusterClient,
     logged: LoggedKeys,
-    /// Its reports have moved into `keys`.
+    /// Each holder's state or error. The census's reports on keys have been moved into `keys`.
     census: Census,
     keys: BTreeMap<PublicKey, KeyView>,
 }
 
-/// A listed holder's host.
+/// The host of one holder in the administrator's list of holders.
 pub struct ListedHost<'a> {
-    /// The name in its certificate.
+    /// The common name in the host's API certificate.
     pub name: &'a str,
-    /// `None` if its holder gave no answer, or claims the same node as another.
+    /// The id of the host's node; `None` if the holder gave no answer, or claims the same id as another.
     pub node: Option<u64>,
-    /// Whether its holder takes no orders from this administrator.
+    /// Whether the holder refuses orders from this administrator.
     pub is_forbidden: bool,
 }
 
 impl View {
-    /// The holders are also asked about the `named` keys.
+    /// Reads the log's keys and, with threshold keys, the holders' reports on every key that the log or a
+    /// holder lists. The holders are also asked about the `named` keys.
     pub async fn take(client: &ClusterClient, named: &[PublicKey]) -> Result<Self, CallError> {
         let Some(holders) = client.holders()? else {
             let entries = keys::list(client).await?.into_iter();
@@ -59,7 +60,8 @@ impl View {
 
         let listing = |key| match logged.entries.get(&key) {
             None => Listing::Absent,
-            // No member can forge a whole key that the others can open.
+            // Believe that a key is whole only if it is open: one member can forge the entry of a whole
+            // key, but not one that the other nodes can open.
             Some(entry) if client.has_threshold_keys() && (entry.shared || !entry.open) => {
                 Listing::Shared
             }
@@ -98,7 +100,8 @@ impl View {
         self.logged.entries.get(key)
     }
 
-    /// The keys that have left their sources. They sign again after an import.
+    /// The keys that the nodes withhold because they are gone from their key sources. They sign again after
+    /// an import.
     #[must_use]
     pub fn withheld(&self) -> BTreeSet<PublicKey> {
         let entries = self.logged.entries.values();
@@ -112,7 +115,7 @@ impl View {
         self.logged.instance.as_deref()
     }
 
-    /// In the order of the positions in a [`KeyView`].
+    /// The listed hosts. A position in a [`KeyView`] is an index into this list.
     #[must_use]
     pub fn hosts(&self) -> Vec<ListedHost<'_>> {
         let answers = &self.census.holders;
@@ -141,7 +144,8 @@ impl View {
         self.census.is_forbidden()
     }
 
-    /// Why further keys might sign here. Unless this is empty, nothing may be called absent.
+    /// Reasons why the view may lack keys that can sign in this cluster. Unless there are none, the caller
+    /// must not report any key as absent.
     #[must_use]
     pub fn doubts(&self) -> Vec<String> {
         let mut doubts = self.census.doubts();
@@ -149,7 +153,7 @@ impl View {
         doubts
     }
 
-    /// Fails unless this many holders have answered, and two nodes agree on the log.
+    /// Fails unless at least `needed` holders have answered, and two nodes agree on the log's keys.
     pub fn require_holders(&self, needed: usize) -> Result<(), CallError> {
         self.census.holders.at_least(needed)?;
         match self.logged.doubt.clone() {
@@ -161,13 +165,13 @@ impl View {
         }
     }
 
-    /// The keys that a repair may deal.
+    /// The keys to which a repair may give new shares.
     #[must_use]
     pub fn repairable(&self) -> BTreeSet<PublicKey> {
         repairable(&self.keys, self.client.are_old_holders_stopped)
     }
 
-    /// See [`is_undisputed`].
+    /// Whether the holders contradict neither the log nor each other; see [`is_undisputed`].
     #[must_use]
     pub fn is_undisputed(&self) -> bool {
         is_undisputed(&self.keys)
@@ -212,7 +216,7 @@ impl View {
         })
     }
 
-    /// A line for each [`Self::dispute`].
+    /// Returns one line for each key that has a [`Self::dispute`].
     #[must_use]
     pub fn describe_disputes(&self) -> Vec<String> {
         let keys = self.keys.keys();
@@ -228,8 +232,8 @@ impl View {
         }
     }
 
-    /// Has the holders expect shares of these keys. A later repair can then finish this one, although
-    /// the holders are no longer new.
+    /// Tells the holders to expect shares of these keys. If this repair is interrupted, a later one can
+    /// then finish it, although the holders no longer count as new.
     pub async fn announce(&self, keys: &[PublicKey]) -> Result<(), CallError> {
         match self.client.holders()? {
             Some(holders) => holders.announce(&self.census, keys).await,

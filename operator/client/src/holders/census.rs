@@ -1,4 +1,5 @@
-//! Gathers the holders' reports on many keys, and tells them what they have missed.
+//! Takes a census, which is every holder's report on each of many keys. Also tells holders about deletions
+//! that they have missed, and about the keys that a repair will send.
 
 use super::{Answers, HolderClient, Holders, refusal};
 use crate::CallError;
@@ -17,19 +18,21 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 /// The most validators that a holder may list, deleted ones included.
 const KEYS_MAX: usize = 500_000;
 
+/// What the listed holders report on a set of keys.
 #[derive(Default)]
 pub struct Census {
-    /// One entry for each listed holder.
+    /// For each key, one report per listed holder; `None` where the holder gave none.
     pub keys: BTreeMap<PublicKey, Vec<Option<Report>>>,
     /// Each holder's state, or the first error of a call to it.
     pub holders: Answers,
 }
 
 impl Holders<'_> {
-    /// Covers the keys that a holder lists, and the `named`.
+    /// Takes a census of every key that any holder lists, and of the `named` keys.
     pub async fn census(&self, named: impl IntoIterator<Item = PublicKey>) -> Census {
         let mut census = self.census_of([]).await;
-        // Each refused call would add a line to every node's audit log.
+        // Stop here if the holders refuse this caller. Each further call would add a line to every node's
+        // audit log.
         if census.is_forbidden() {
             return census;
         }
@@ -38,7 +41,7 @@ impl Holders<'_> {
         let lists = join_all(self.listed.iter().map(HolderClient::list)).await;
         for (position, list) in lists.into_iter().enumerate() {
             match list {
-                // No honest holder lists that record, which is not a validator's.
+                // `ALL_KEYS` is the record of the floor, not a validator. Only a dishonest holder lists it.
                 Ok(list) => keys.extend(list.into_iter().filter(|key| *key != ALL_KEYS)),
                 Err(error) => census.record_failure(position, error),
             }
@@ -47,7 +50,7 @@ impl Holders<'_> {
         census
     }
 
-    /// Covers only these keys.
+    /// Takes a census of exactly these keys.
     pub(crate) async fn census_of(&self, keys: impl IntoIterator<Item = PublicKey>) -> Census {
         let mut census = Census {
             holders: self.inspect(&[], false).await,
@@ -160,6 +163,7 @@ impl Census {
         self.holders.failures(None)
     }
 
+    /// Whether no holder has answered, and at least two have refused the caller. One refusal may be a lie.
     pub(crate) fn is_forbidden(&self) -> bool {
         let errors = self
             .holders

@@ -1,5 +1,5 @@
-//! Deletes threshold keys. A deletion in the log stops no intruder, so the holders are always
-//! stopped first, and their watermarks join the exported history.
+//! Deletes threshold keys. An intruder on one host can ignore a deletion in the log and still ask the holders to
+//! sign. So the holders are always stopped first, and their watermarks are merged into the exported history.
 
 use super::census::stop_order;
 use super::nodes::{ELECTION_PATIENCE, LoggedKeys};
@@ -26,7 +26,7 @@ const NOT_HELD: &str = "the holders did not have this key. Unless it was whole, 
 const NO_HISTORY: &str = "only the log says that this key has no history. If it signed here before a restore, \
      pass --old-holders-stopped and a new file, and give that history to the next signer";
 
-/// A key that can no longer sign.
+/// A key that enough holders have stopped, so that it can no longer sign.
 struct Stopped {
     history: HistoryImport,
     /// The holders that may still have their shares.
@@ -34,13 +34,13 @@ struct Stopped {
     reports: Vec<Option<Report>>,
     /// Whether the holders had the key until this command.
     was_held: bool,
-    /// Whether the operator says that other holders came before these.
+    /// Whether the operator has stated that the key's earlier holders are stopped, as after a restore.
     is_after_loss: bool,
-    /// The log's record, if the holders cannot account for it.
+    /// The log's record of the key, if it lies too far in the future to be merged into `history`.
     untimely: Option<HistoryImport>,
 }
 
-/// What two nodes say of a deletion.
+/// The log's result of a deletion, as two nodes confirm it.
 struct LoggedDeletion {
     root: Root,
     histories: BTreeMap<PublicKey, HistoryImport>,
@@ -48,7 +48,7 @@ struct LoggedDeletion {
 }
 
 impl Holders<'_> {
-    /// See [`keys::delete`].
+    /// Implements [`keys::delete`] for threshold keys: stops the holders, and then deletes the keys from the log.
     pub(crate) async fn delete(&self, keys: &[PublicKey]) -> Result<Deletion, CallError> {
         if keys.is_empty() {
             self.inspect(&[], false).await.enough()?;
@@ -102,7 +102,8 @@ impl Holders<'_> {
         Ok(())
     }
 
-    /// The log's keys, if the holders did not have one of these. Call it while the log lists them.
+    /// Reads the log's keys if the holders lacked one of the stopped keys, which may then be a whole key.
+    /// Otherwise returns an empty list. Call it before the keys are deleted from the log.
     async fn listed_before(
         &self,
         outcomes: &BTreeMap<PublicKey, Result<Stopped, String>>,
@@ -110,14 +111,15 @@ impl Holders<'_> {
         if outcomes.values().flatten().all(|stopped| stopped.was_held) {
             return LoggedKeys::default();
         }
-        // Without the list no key counts as whole, which only raises its history.
+        // An empty list is a safe fallback: no key then counts as whole, which can only raise its exported history.
         let listed = self.logged_keys().await.ok();
         listed
             .filter(|keys| keys.doubt.is_none())
             .unwrap_or_default()
     }
 
-    /// Every node is told, so that none can feign the deletion or hold it up.
+    /// Deletes the keys from the log. The call goes to every listed node, so that no single node can feign
+    /// the deletion or hold it up.
     async fn delete_from_log(&self, keys: &[PublicKey]) -> Result<LoggedDeletion, CallError> {
         let path = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
         let delete = async |node: &ClusterClient| {
@@ -213,7 +215,8 @@ impl Stopped {
     fn conclude(&mut self, listed: &LoggedKeys, logged: Option<HistoryImport>) -> KeyStatus {
         let entry = listed.entries.get(&self.history.public_key);
         let is_logged = entry.is_some() || logged.is_some();
-        // Only the log ever has the records of a whole key.
+        // Holders that never had a share cannot check the log's records, so let the history cover
+        // everything up to now. A whole key is exempt, because only the log ever has its records.
         if !entry.is_some_and(|entry| entry.open && !entry.shared)
             && let Some(history) =
                 history_without_witnesses(&self.reports, &self.history, is_logged)

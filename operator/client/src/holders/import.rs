@@ -1,5 +1,7 @@
-//! Imports threshold keys: asks what the holders would answer, stops them, gives them new shares,
-//! and records the keys in the log. This is the only place where shares are made.
+//! Imports threshold keys. This is the only place where shares are made.
+//!
+//! An import stops the key at the holders, gives them new shares, and records the key in the log. A stopped key
+//! signs nothing until it has shares again, so the import first checks that the holders would accept it.
 
 use super::{Answers, Holders, key_error, parse_history, refusal};
 use crate::keys::{self, ImportTerms};
@@ -35,37 +37,38 @@ const IN_FUTURE: &str = "the key's history ends over an hour in the future, and 
 
 const STOPPED: &str = "the key may not sign until the command is repeated";
 
-/// The time allowed for the orders of one batch.
+/// The time that the orders of one batch are assumed to take, when predicting the floor of its keys.
 const BATCH_MS: u64 = 5_000;
 
-/// Slots of 12 s need 25 s. The limit is for a holder that lies about the chain's clock.
+/// The longest wait for the end of an epoch before a batch. With slots of 12 s, the wait is at most 25 s.
+/// The limit guards against a holder that lies about the chain's clock.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A key on its way to the holders.
 struct Candidate<'a> {
     secret: &'a SecretKey,
-    /// The operator's, and after the stop also the holders'.
+    /// The history that the operator gave. After the stop, it includes the holders' watermarks.
     history: HistoryImport,
-    /// One for each holder.
+    /// What the operator asserts with the stop, for each listed holder in turn.
     waivers: Vec<Waivers>,
 }
 
 /// The keys that cannot be imported, with the reasons.
 type Failures = BTreeMap<PublicKey, String>;
 
-/// What would happen to some keys, before anything is stopped.
+/// The result of rehearsing the import of one batch, before any key is stopped.
 struct Plan {
     /// How long to wait before stopping keys that sign.
     pause: Option<Duration>,
     stop: Stop,
     ready: BTreeMap<PublicKey, (HistoryImport, Vec<Waivers>)>,
-    /// The ready keys with which too few holders can sign.
+    /// The keys in `ready` that cannot sign now, because too few holders have a share.
     without_shares: Vec<PublicKey>,
     failures: Failures,
 }
 
 impl Holders<'_> {
-    /// See [`keys::import`]. Every key gets new shares, whether or not it has some.
+    /// Implements [`keys::import`] for threshold keys. Every key gets new shares, even if it has some already.
     pub(crate) async fn import(
         &self,
         secrets: &[&SecretKey],
@@ -144,8 +147,8 @@ impl Holders<'_> {
             .await;
         failures.extend(dealt.map_err(|error| CallError::Crypto(format!("{STOPPED}: {error}")))?);
 
-        // Also a key that one holder has missed: the others can sign. But the record of a split erases
-        // the whole key, so that waits until every holder has its share.
+        // Record a key even if one holder has missed its share, because the others can sign. A split is the
+        // exception: its record erases the whole key, so it waits until every holder has its share.
         let mut dealt: Vec<_> = stopped
             .iter()
             .map(|candidate| candidate.history.public_key)
@@ -170,8 +173,9 @@ impl Holders<'_> {
         Ok(keys.iter().map(|key| statuses[key].clone()).collect())
     }
 
-    /// Another signer may have taken over while these keys were silent. Only the command knows which
-    /// they are, because no node sees the other holders' shares.
+    /// Asks the cluster for a doppelganger hold on keys that lack shares, because another signer may have
+    /// taken over while they were silent. The nodes cannot find these keys themselves, since none sees the
+    /// other holders' shares.
     async fn hold(&self, keys: &[PublicKey]) -> Result<(), CallError> {
         if keys.is_empty() {
             return Ok(());
@@ -202,7 +206,7 @@ impl Holders<'_> {
         let mut listed = Vec::new();
         for (key, status) in keys.iter().zip(&mut statuses) {
             if is_listed(status) {
-                // Whatever the node calls it, the key has new shares.
+                // The node may call the key a duplicate, but it has new shares, so report it as imported.
                 "imported".clone_into(&mut status.status);
                 listed.push(*key);
             } else {
@@ -246,7 +250,8 @@ impl Holders<'_> {
         Ok(failures)
     }
 
-    /// Only the log knows of a key that left while keys were whole, so any node's objection counts.
+    /// Asks the endpoint and all listed nodes which keys they would refuse. Only the log knows of a key that was
+    /// deleted while keys were whole, and one node could hide that, so any node's objection counts.
     async fn nodes_objections(
         &self,
         keys: &[PublicKey],
@@ -310,11 +315,11 @@ impl Holders<'_> {
             .map(|history| (history.public_key, history))
             .collect();
 
-        // A node's refusal must come before the shares are out.
+        // Ask the nodes first, because a refusal would come too late once the holders have their shares.
         let mut failures = self.objections_of_log(&keys, terms).await?;
         keys.retain(|key| !failures.contains_key(key));
 
-        // Dated before the reports, so that any order after them supersedes it.
+        // Date the stop before reading the reports, so that it is superseded by any order that they do not show.
         let at_ms = now_ms();
         let answers = self.inspect(&keys, rewrap).await;
         let stop = Stop {
@@ -356,7 +361,8 @@ impl Holders<'_> {
         })
     }
 
-    /// A holder that took a new id for each attempt would fill the others' records with sets.
+    /// Fails if a holder's id differs from the one that this client first saw. Each import makes the holders
+    /// remember its set of ids, so a holder that took a new id for each attempt could fill the others' records.
     fn check_same_ids(&self, answers: &Answers) -> Result<(), CallError> {
         let ids: Vec<_> = answers.received().map(|answer| answer.holder.id).collect();
         let first = self.cluster.holder_ids.get_or_init(|| ids.clone());
@@ -369,7 +375,8 @@ impl Holders<'_> {
         }
     }
 
-    /// Runs the holders' own rules on their reports, so that no key is stopped in vain.
+    /// Applies the holders' own rules to their reports on the key at `index`, so that no key is stopped for
+    /// an import that they would refuse. Returns the waivers for each holder.
     fn rehearse(
         &self,
         answers: &Answers,
@@ -402,7 +409,7 @@ impl Holders<'_> {
 
         let mut all_waivers = Vec::new();
         for (name, mut report) in self.names().zip(reports.into_iter().flatten()) {
-            // It would set its floor in the future.
+            // A holder whose clock is ahead would give the key a floor in the future.
             if is_dated_ahead(report.holder.now_ms / 1000, now_ms()) {
                 return Err(format!("holder {name}: {}", OrderRefusal::ClocksDiffer));
             }
@@ -418,7 +425,8 @@ impl Holders<'_> {
         Ok(all_waivers)
     }
 
-    /// Returns the keys that can no longer sign, with what they may have signed.
+    /// Orders every holder to stop the candidates. Returns the answers, and the keys that can no longer sign, with
+    /// the holders' watermarks merged into their histories. The other keys are added to `failures`.
     async fn stop_for_import<'a>(
         &self,
         stop: &Stop,
@@ -457,6 +465,8 @@ impl Holders<'_> {
         (answers, stopped)
     }
 
+    /// Splits each stopped key, and sends each holder its share, encrypted to that holder. Returns the keys
+    /// for which some holder has not confirmed its share.
     async fn deal(
         &self,
         stop: &Stop,
@@ -515,8 +525,8 @@ impl Holders<'_> {
     }
 }
 
-/// The rest of this epoch, if an import's floor would already cover the next one. Waiting that long
-/// saves this epoch's last duties, and the keys resume no later.
+/// Returns the rest of this epoch as the time to wait, if an import's floor would already cover the next
+/// epoch. Waiting lets the keys do this epoch's last duties, and they resume no later.
 fn rest_of_epoch(clock: SlotClock, now_ms: u64) -> Option<Duration> {
     let last_lost =
         |at_ms: u64| Some(Floor::covering(clock, at_ms.saturating_add(BATCH_MS))?.target);

@@ -1,5 +1,7 @@
-//! Orders to the holders of threshold keys. Each holder is called at its own address and must show
-//! its own name, and any one of them may lie. Commands get only [what they say together](crate::cross_check).
+//! Sends orders to the holders, which keep the shares of threshold keys.
+//!
+//! Any one host may lie. So each holder is called at its own address, and must present a certificate with
+//! its listed name. Jobs use only the answers that [`crate::cross_check`] has compared.
 
 mod census;
 mod delete;
@@ -30,13 +32,14 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// An order takes a few syncs, and at most two calls to a sealer.
+/// The deadline of one order. It allows for a few syncs to disk, and two calls to a sealer.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(15);
 
 const LIST_BYTES_MAX: u64 = 64 << 10;
 const ANSWER_BYTES_MAX: usize = 2 << 20;
 
-/// The listed holders, for one operation.
+/// Clients for the holders in the administrator's list. Create one for each operation, because it gives up
+/// on a holder that was unreachable once.
 pub struct Holders<'a> {
     cluster: &'a ClusterClient,
     listed: Vec<HolderClient>,
@@ -45,7 +48,7 @@ pub struct Holders<'a> {
 struct HolderClient {
     name: String,
     client: ClusterClient,
-    /// Why it was unreachable. It is not waited for a second time.
+    /// The errors of the first call that found the holder unreachable. Later calls fail with them at once.
     outage: OnceLock<Vec<String>>,
 }
 
@@ -110,8 +113,8 @@ impl Holders<'_> {
         self.listed.iter().map(|holder| holder.name.as_str())
     }
 
-    /// Asks about at most `ORDER_KEYS_MAX` keys. With `rewrap`, each holder first seals its shares
-    /// under its current master key.
+    /// Asks every holder for its state and its reports on at most `ORDER_KEYS_MAX` keys. With `rewrap`,
+    /// each holder first seals its shares under its current master key.
     pub async fn inspect(&self, keys: &[PublicKey], rewrap: bool) -> Answers {
         let keys = keys.to_vec();
         self.order_all(Order::Inspect { keys, rewrap }).await
@@ -133,7 +136,8 @@ impl Holders<'_> {
         let calls = self.listed.iter().zip(&orders);
         let answers = join_all(calls.map(|(holder, order)| holder.order(order))).await;
 
-        // Otherwise one disk, or one liar, would count twice.
+        // Reject answers with the same holder id. Otherwise a copied disk, or one dishonest host, would
+        // count twice.
         let ids: Vec<_> = answers
             .iter()
             .flatten()
@@ -190,7 +194,7 @@ impl Answers {
         self.at_least(self.0.len())
     }
 
-    /// Fails unless as many holders have answered as must sign.
+    /// Fails unless at least as many holders have answered as it takes to sign.
     pub(crate) fn enough(&self) -> Result<(), CallError> {
         self.at_least(threshold(self.0.len())).map(drop)
     }
@@ -200,7 +204,7 @@ impl Answers {
         self.0.iter().flat_map(|(_, answer)| answer)
     }
 
-    /// The answers, if there are this many.
+    /// The received answers, or an error if there are fewer than `needed`.
     pub fn at_least(&self, needed: usize) -> Result<Vec<&OrderAnswer>, CallError> {
         let answers: Vec<_> = self.received().collect();
         if answers.len() >= needed {
@@ -221,7 +225,7 @@ impl Answers {
         })
     }
 
-    /// The stop of an import among these holders.
+    /// Creates the stop that begins an import. It names these holders as the next ones, so all must have answered.
     fn new_import_stop(&self) -> Result<Stop, CallError> {
         let ids: Vec<_> = self.all()?.iter().map(|answer| answer.holder.id).collect();
         let next = HolderSet::try_from(ids).map_err(|error| refusal(error.to_string()))?;
@@ -289,7 +293,7 @@ impl Answers {
     }
 }
 
-/// A deletion's stop. An import adds its holders.
+/// Creates a stop that names no next holders, as a deletion needs it. An import fills them in.
 fn new_stop() -> Result<Stop, CallError> {
     let mut id = [0; OrderId::LENGTH];
     getrandom::fill(&mut id).map_err(|error| CallError::Crypto(error.to_string()))?;

@@ -1,5 +1,7 @@
-//! Asks the nodes on the holders' hosts about the log. Two that agree show what the log has, although
-//! any one member may have written it.
+//! Reads the log through the nodes on the holders' hosts.
+//!
+//! At most one host lies, so two nodes that agree show what the log has. That does not make an entry true,
+//! because any one member may have written it.
 
 use super::{HolderClient, Holders, ORDER_TIMEOUT, is_too_fast, refusal};
 use crate::{CallError, ClusterClient, keys, retry};
@@ -17,22 +19,22 @@ pub(super) const ELECTION_PATIENCE: Duration = Duration::from_secs(15);
 
 /// What the listed nodes have answered to one call.
 pub(crate) struct NodeAnswers<T> {
-    /// With the name of each host.
+    /// The successful answers, each with the name of its host.
     pub received: Vec<(String, T)>,
     failures: Vec<(String, CallError)>,
 }
 
-/// The keys in the log.
+/// The keys in the log, as the listed nodes report them.
 #[derive(Default)]
 pub(crate) struct LoggedKeys {
     pub entries: BTreeMap<PublicKey, KeyEntry>,
     pub instance: Option<String>,
-    /// Why some of this is one node's word.
+    /// Set if some of the entries rest on one node's answer alone; the text says why.
     pub doubt: Option<String>,
 }
 
 impl Holders<'_> {
-    /// Asks all listed nodes, and again while an election keeps two of them from answering.
+    /// Makes `call` on all listed nodes at once. Repeats it while fewer than two answer because of an election.
     pub(crate) async fn ask_nodes<T>(
         &self,
         call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
@@ -48,7 +50,8 @@ impl Holders<'_> {
     ) -> NodeAnswers<T> {
         let ended = watch::Sender::new(0);
         let calls = self.listed.iter().map(async |holder| {
-            // A call may take minutes, which a frozen host must not cost once the others are done.
+            // A call's own deadline may be minutes. So that a frozen host does not cost that long, give up
+            // on it `ORDER_TIMEOUT` after two other calls have ended.
             let is_late = async {
                 let _sender_outlives_us = ended
                     .subscribe()
@@ -90,7 +93,7 @@ impl Holders<'_> {
             return Err(CallError::Unreachable(reasons.clone()));
         }
 
-        // These answers are longer than any to an order.
+        // Use a client without the size limit for answers to orders, because a node's answers can be longer.
         let node = ClusterClient {
             http: self.cluster.http.only_to(&holder.name),
             ..holder.client.clone()
@@ -105,8 +108,8 @@ impl Holders<'_> {
         Ok(answer)
     }
 
-    /// Like [`Self::ask_nodes`], but with at least one answer. The endpoints give it if no listed
-    /// node does, as through a tunnel.
+    /// Like [`Self::ask_nodes`], but returns at least one answer. If no listed node answers, as when the
+    /// operator connects through a tunnel, the client's own endpoints are asked.
     pub(crate) async fn read<T>(
         &self,
         call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
@@ -121,8 +124,8 @@ impl Holders<'_> {
         Ok(answers)
     }
 
-    /// Fails unless two listed nodes agree with the endpoints' last answer. Where `agrees` repeats a
-    /// change, an honest node has thereby made it.
+    /// Fails unless `agrees` returns true for two listed nodes, which confirms the endpoint's last answer.
+    /// If `agrees` repeats a change, success also means that an honest node has made that change.
     pub(crate) async fn confirm(
         &self,
         agrees: impl AsyncFn(&ClusterClient) -> Result<bool, CallError>,
@@ -143,7 +146,7 @@ impl Holders<'_> {
         };
         let answers = self.read(ask).await?;
 
-        // Whether a key is open is each node's own matter.
+        // Honest nodes may differ in whether they have opened a key, so compare that field separately.
         let comparable = |entry: &KeyEntry| {
             (
                 entry.pubkey,
@@ -193,7 +196,8 @@ impl<T> NodeAnswers<T> {
         received < WITNESSES && received + waiting.count() >= WITNESSES
     }
 
-    /// Fails unless an honest node is among those that have answered.
+    /// Fails unless two nodes have answered, of which at least one is honest. `claim` names the subject in
+    /// the error.
     pub fn check_witnesses(&self, claim: &str) -> Result<(), CallError> {
         if self.received.len() >= WITNESSES {
             return Ok(());
@@ -201,12 +205,13 @@ impl<T> NodeAnswers<T> {
         Err(self.unconfirmed(claim))
     }
 
-    /// Why the answers are one node's word, if they are.
+    /// Returns a doubt if fewer than two nodes have answered.
     pub fn doubt(&self) -> Option<String> {
         Some(self.check_witnesses(&self.claim()).err()?.to_string())
     }
 
-    /// What two nodes say, or else the only one that has answered; see [`Self::doubt`].
+    /// Returns the `part` of the answers on which two nodes agree. If only one node has answered, returns
+    /// its value, and the caller must check [`Self::doubt`].
     pub fn agree_on<V: Clone + PartialEq>(&self, part: impl Fn(&T) -> V) -> Result<V, CallError> {
         match self.values().map(part).collect::<Vec<_>>().as_slice() {
             [only] => Ok(only.clone()),
@@ -214,7 +219,8 @@ impl<T> NodeAnswers<T> {
         }
     }
 
-    /// The [`Agreement`] on a table, and why some of it is one node's word.
+    /// Compares a table in the answers entry by entry. Returns the entries of the [`Agreement`], and a
+    /// doubt if any rests on one node's answer alone.
     pub fn agree<K: Ord + Clone, V: Clone + PartialEq>(
         &self,
         table: impl Fn(&T) -> BTreeMap<K, V>,

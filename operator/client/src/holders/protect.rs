@@ -1,4 +1,5 @@
-//! Brings the operator's histories and floors to the holders, since the log stops no intruder.
+//! Gives the holders the operator's histories and floors. The log alone does not protect a threshold key,
+//! because an intruder on one host can bypass it and ask the holders directly.
 
 use super::{Answers, Holders, refusal};
 use crate::CallError;
@@ -11,7 +12,8 @@ use consigner_rules::threshold::resume::{ALL_KEYS, Bounds};
 use consigner_rules::{Epoch, HistoryImport};
 
 impl Holders<'_> {
-    /// Raises the holders' watermarks. No key stops for this. A failure does not hold up other keys.
+    /// Raises the holders' watermarks to these histories, while the keys go on signing. After a failed
+    /// batch the others are still tried, and the first error is returned.
     pub(crate) async fn raise(
         &self,
         histories: &[HistoryImport],
@@ -35,8 +37,8 @@ impl Holders<'_> {
             |index| allow_future || may_raise(&before.reports(index), &histories[index]);
         let allowed = (0..histories.len()).filter(|index| is_allowed(*index));
 
-        // An empty order shows first whether enough holders take it. One that was raised alone would
-        // look as if it lied about the time.
+        // Send an empty order first, to see whether two holders accept orders. If only one were raised, its
+        // watermarks would be ahead of the others', and it would look as if it lied about the time.
         let raise = |histories| self.order_all(Order::Raise { histories });
         let mut raised = raise(Vec::new()).await;
         if raised.at_least(WITNESSES).is_ok() {
@@ -74,9 +76,9 @@ impl Holders<'_> {
         self.inspect(&[ALL_KEYS], false).await.reports(0)
     }
 
-    /// Bounds that floor, and looks at what the holders have made of it.
+    /// Orders the holders to move the floor of `cluster resume` within `bounds`, and checks that they have.
     pub(crate) async fn bound_floor(&self, bounds: Bounds) -> Result<(), CallError> {
-        // The floors decide, and not the answers: a holder that refuses may have no floor to shorten.
+        // Judge by the floors afterwards, not by the answers: a holder that refuses may have no floor to shorten.
         let answers = self.order_all(Order::BoundFloor(bounds)).await;
         let reports = self.resume_floors().await;
         if !bounds.are_reached(&reports) {
@@ -92,7 +94,8 @@ impl Holders<'_> {
         }
     }
 
-    /// Like [`Self::bound_floor`], and also for keys whose shares are not yet with the listed holders.
+    /// Like [`Self::bound_floor`], and then checks that the floor is enforced for each key. That can fail
+    /// for a key whose shares are not yet with the listed holders.
     pub(crate) async fn enforce_floor(&self, bounds: Bounds) -> Result<(), CallError> {
         self.bound_floor(bounds).await?;
         let Some(floor) = bounds.at_least else {

@@ -1,9 +1,10 @@
-//! Reads what the restore script of 0.4.0 has left in a directory.
+//! Reads the flags that the restore script of release 0.4.0 saved in a directory, so that they stay in force.
 
 use super::RememberedFlags;
 use std::collections::BTreeSet;
 
-/// The flags that the script of 0.4.0 has noted: quoted pairs, and then the ignored hosts.
+/// Parses the line that the script of 0.4.0 wrote: quoted pairs of a flag and its value, and then the hosts
+/// whose disks are ignored.
 pub(super) fn flags_of_script(line: &str) -> RememberedFlags {
     let (quoted, ignored) = line.split_once("--ignore-disk").unwrap_or((line, ""));
     let words = quoted.trim().trim_matches('\'').split("' '");

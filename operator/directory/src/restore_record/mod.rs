@@ -1,4 +1,7 @@
-//! What a restore has been told and has learnt. `consigner init restore` hands it on to the next one.
+//! The record of a restore: what the operator has specified, and what the restore has found out.
+//!
+//! A restore may take several attempts, and none may forget a deleted key or an old member. So the record
+//! is kept in the directory, and `consigner init restore` copies it to the next one.
 
 mod migrate;
 
@@ -13,11 +16,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 pub const RECORD_FILE: &str = "restore.json";
-/// Exists once the first node may have started. The script of 0.4.0 kept its flags in it.
+/// The marker file that exists once the first node may have started. The script of 0.4.0 kept its flags in it.
 pub const STARTED: &str = "restored-with";
 pub const FINISHED: &str = "restore-finished";
-/// Beside the first node's configuration, for `cluster restore`. A flag would fail on a host that
-/// has an earlier release.
+/// The file beside the first node's configuration that tells `cluster restore` about the earlier clusters.
+/// It is not a flag, because a host with an earlier release would refuse an unknown flag.
 pub const PREDECESSORS_FILE: &str = "predecessors.json";
 
 /// Room for 100,000 deleted keys in each of several restores.
@@ -31,9 +34,10 @@ pub struct Record {
     pub stage: Stage,
     /// The checksum of the backup from which the first node was restored.
     pub backup: Option<String>,
-    /// The hosts whose disks were read for that.
+    /// The hosts whose disks were read to restore the first node.
     pub used_disks: BTreeSet<String>,
-    /// The deleted keys that were named once the first node was restored. Its backups may still have them.
+    /// The deleted keys that the operator named only after the first node was restored. Backups of the
+    /// restored cluster may still have them.
     pub deleted_later: BTreeSet<PublicKey>,
     /// Every member of an earlier cluster that a directory or a source has named.
     pub members: BTreeSet<OldMember>,
@@ -47,7 +51,7 @@ pub enum Stage {
     #[default]
     Begun,
     Resumed,
-    /// Only the machines of clients may be left.
+    /// All nodes are dealt with. Only the clients' machines may still need an update.
     Complete,
 }
 
@@ -67,9 +71,9 @@ pub struct RememberedFlags {
 pub struct Earlier {
     pub cluster: ClusterId,
     pub dir: PathBuf,
-    /// The nodes that were seen to leave it.
+    /// The nodes that were seen to leave that cluster.
     pub left: BTreeSet<u64>,
-    /// As in its own record, if it was restored too.
+    /// The stage in that directory's own record, if its cluster was restored too.
     pub stage: Stage,
     pub backup: Option<String>,
     pub deleted: BTreeSet<PublicKey>,
@@ -120,7 +124,8 @@ impl Record {
         record.used_disks.clear();
         let deleted_later = std::mem::take(&mut record.deleted_later);
         if is_complete {
-            // That cluster knows by itself what has become of the other keys since.
+            // The state of a completely restored cluster shows what has become of the keys that its restore
+            // left out. So carry over only the deletions that were named later.
             let remembered = std::mem::take(&mut record.flags);
             record.flags.deleted = &remembered.deleted & &deleted_later;
             earlier.deleted = remembered.deleted;
@@ -131,13 +136,13 @@ impl Record {
         Ok(record)
     }
 
-    /// For a restore whose first node has started: whether the script of 0.4.0 has restored that node.
-    /// The script set the floor at once, and recorded no backup.
+    /// Whether the script of 0.4.0 restored the first node. Meaningful only once that node has started. The
+    /// script set the floor at once, and recorded no backup.
     pub const fn is_of_script(&self) -> bool {
         self.backup.is_none()
     }
 
-    /// Whether its restore has dealt with all nodes, old and new.
+    /// Whether the restore into `dir` has dealt with all nodes, old and new.
     pub fn is_complete(&self, dir: &Path) -> bool {
         self.stage == Stage::Complete || dir.join(FINISHED).exists()
     }
@@ -147,7 +152,8 @@ impl Record {
         Self::update(dir, |record| {
             let is_complete = record.is_complete(dir);
             for key in keys {
-                // An attempt that is only repeated names the keys that the first node has never had.
+                // A repeated attempt names the same keys again. The first node has never had those, so they
+                // do not count as deleted later.
                 let is_new = record.flags.deleted.insert(*key);
                 if is_complete || (is_new && dir.join(STARTED).exists()) {
                     record.deleted_later.insert(*key);
@@ -171,7 +177,7 @@ impl Record {
         Ok(serde_json::to_string_pretty(self)? + "\n")
     }
 
-    /// The keys that the operator has named since this cluster was lost.
+    /// The keys that the operator has named as deleted since the cluster `source` was lost.
     pub fn deleted_since(&self, source: ClusterId) -> BTreeSet<PublicKey> {
         let later = self
             .earlier

@@ -1,6 +1,7 @@
-//! The list of exits, which is the one setting that a running node takes.
+//! Copies the list of permitted exits into a node's installed configuration. It is the only setting that a
+//! node reloads while it runs.
 //!
-//! It is copied alone. Any other new setting would wait unchecked for the node's next restart, and
+//! No other setting is copied with it, because that would wait unchecked for the node's next restart, and
 //! might name files that the host lacks.
 
 use super::overlay::Overlay;
@@ -12,7 +13,7 @@ use consigner_rules::threshold::limits::Exits;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The installed configuration with the exits of the new one.
+/// Returns the `installed` configuration with the exits of the `new` one.
 pub fn merge(installed: &str, new: &str) -> Result<String> {
     let list = list_in(new).context("standard input")?;
     let kept = other_settings(installed)?;
@@ -38,7 +39,7 @@ pub fn merge(installed: &str, new: &str) -> Result<String> {
     let installed = installed.replace("\r\n", "\n").replace('\r', "\n");
     let merged = Overlay::new(change).write_into(&installed)?;
 
-    // An overlay knows only the layout that `init` writes.
+    // Verify the result, because an overlay can edit only the layout that `init` writes.
     let is_exact = list_in(&merged).is_ok_and(|exits| exits == list)
         && other_settings(&merged).is_ok_and(|settings| settings == kept);
     if !is_exact {

@@ -20,7 +20,7 @@ use std::path::Path;
 const HIDDEN: &str = "(hidden)";
 const SECRET_WORDS: [&str; 4] = ["password", "passphrase", "secret", "token"];
 
-/// A setting that differs. It holds no secret.
+/// A setting that differs between two configurations. Values that may hold a secret are hidden.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Change {
     pub setting: String,
@@ -49,12 +49,12 @@ pub fn admits_peer(text: &str, address: IpAddr) -> bool {
     entries.is_empty() || IpAllowlist::parse(&entries).is_ok_and(|list| list.allows(address))
 }
 
-/// A configuration that cannot be parsed counts as empty.
+/// Lists the settings that differ between two configurations. One that cannot be parsed counts as empty.
 pub fn changes(installed: &str, wanted: &str) -> Vec<Change> {
     let [from, to] = [installed, wanted].map(|text| values(text).unwrap_or_default());
     let mut names: BTreeSet<_> = from.keys().chain(to.keys()).collect();
     names.retain(|name| from.get(*name) != to.get(*name));
-    // An empty list may be written or left out.
+    // Compare the exits by meaning, because an empty list may be written or left out.
     names.retain(|name| *name != EXITS || exits::list_in(installed) != exits::list_in(wanted));
 
     let change = |name: &String| Change {
@@ -65,7 +65,8 @@ pub fn changes(installed: &str, wanted: &str) -> Vec<Change> {
     names.into_iter().map(change).collect()
 }
 
-/// Settings name their secrets by file. But a URL can hold one, and so can a mistaken setting.
+/// Hides a value that may hold a secret. Settings normally name a secret by its file, but a URL can contain
+/// one, and so can a setting that was written by mistake.
 fn redact(name: &str, value: &str) -> String {
     let is_url = value.contains("://") || name.ends_with("url");
     // Providers of beacon nodes put a token into the path.

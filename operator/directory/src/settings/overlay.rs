@@ -4,7 +4,7 @@ use consigner_base::error::Result;
 use consigner_node::config::tree::{Tree, Value};
 use std::collections::BTreeMap;
 
-/// Settings in one spelling, without dotted names.
+/// Settings as a tree in which dotted names are expanded into sections, so that each has only one spelling.
 pub struct Overlay {
     pub tree: Tree,
     /// Settings that were given two different values. The tree has the later one.

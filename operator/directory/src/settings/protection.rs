@@ -1,4 +1,5 @@
-//! The settings of doppelganger protection, with which a node of 0.5.0 refuses to start.
+//! Removes the settings of doppelganger protection from a configuration, for a host that still runs 0.5.0.
+//! That release does not know them, and would refuse to start.
 
 use super::overlay::Overlay;
 use consigner_node::config::keys::TABLE;
@@ -14,7 +15,7 @@ pub fn is_new(setting: &str) -> bool {
     .contains(&setting)
 }
 
-/// A node's configuration without those settings; `None` if it has neither.
+/// Returns a node's configuration without the settings that 0.5.0 lacks; `None` if it has none of them.
 pub fn left_out(config: &str) -> Option<Zeroizing<Vec<u8>>> {
     let complete = Overlay::new(Tree::parse(config).ok()?).tree;
     let mut reduced = complete.clone();

@@ -8,7 +8,7 @@ use consigner_rules::{AgreedDuty, Change, PublicKey, Root};
 use consigner_wire::{File, ValidatorWatermarks};
 use std::collections::BTreeMap;
 
-/// Greatest slot, source epoch, target epoch.
+/// The highest slot, source epoch and target epoch, in that sequence.
 pub type Marks = [Option<u64>; 3];
 
 /// The display names of the elements of [`Marks`].

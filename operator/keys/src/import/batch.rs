@@ -24,16 +24,16 @@ pub struct OpenedKey {
     pub secret: SecretKey,
 }
 
-/// The keys that would be refused without their history.
+/// The keys that the cluster would refuse without a history, usually because it has deleted them.
 #[derive(Default)]
 pub(super) struct DeletedKeys {
-    /// The history lets these back in.
+    /// The keys that the given history lets back in.
     pub(super) returning: Vec<PublicKey>,
-    /// The others, with the reasons.
+    /// The keys that are refused even with the history, with the reasons.
     pub(super) refused: BTreeMap<PublicKey, String>,
 }
 
-/// What all batches of a command share.
+/// Sends batches, with the importer, history and accepted keys that all batches of one import share.
 pub(super) struct Sender<'a> {
     pub(super) importer: &'a Importer,
     pub(super) history: Option<&'a History>,
@@ -82,8 +82,8 @@ impl Sender<'_> {
                 let with = self
                     .rejected(batch, Some(&history.interchange_for(batch)))
                     .await?;
-                // A paused cluster objects to every whole key, and yet takes it. So the history has
-                // also lifted an objection if it leaves another one.
+                // A paused cluster objects to every whole key in a check, although it would import the key.
+                // So a whole key also counts as returning if the history merely changes the objection.
                 let returning = without.iter().filter(|(key, before)| match with.get(key) {
                     Some(after) => !self.importer.splits_keys() && after != *before,
                     None => true,

@@ -80,12 +80,13 @@ impl std::error::Error for SendError {}
 pub struct Importer {
     /// A client for each endpoint, in the order in which they are tried.
     nodes: Vec<ClusterClient>,
-    /// Set for threshold keys. Then no node gets a secret, so none has to be trusted.
+    /// The client through which shares are sent, if the cluster has threshold keys. No node then gets a
+    /// whole key, so none has to pass the trust check.
     threshold: Option<ClusterClient>,
     trust: Trust,
     given: Justification,
     beacons: Beacons,
-    /// What the chain last reported.
+    /// The justified epoch that the beacon nodes last reported.
     justified_on_chain: Cell<Option<u64>>,
     /// See [`ImportTerms::repairable`].
     pub(super) repairable: BTreeSet<PublicKey>,
@@ -330,7 +331,8 @@ impl Importer {
             .await
     }
 
-    /// Makes a call without secrets where those would go.
+    /// Makes a call that carries no secret, by the route that secrets take: to a trusted node, or with
+    /// threshold keys through the cluster's client.
     async fn call<T>(
         &self,
         call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,

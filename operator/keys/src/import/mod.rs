@@ -56,13 +56,13 @@ pub struct Supply {
     pub sources: SourceConfig,
     pub pool: DecryptPool,
     pub trust: Trust,
-    /// The beacon nodes that tell the source epoch of a new floor.
+    /// The beacon nodes to ask for the justified epoch, which becomes the source epoch of a new floor.
     pub beacon_urls: Vec<String>,
     pub justification: Justification,
 }
 
 impl Supply {
-    /// Checks the beacon nodes, but no node of the cluster yet.
+    /// Creates an importer. This checks the beacon nodes, but not yet whether any node of the cluster is trusted.
     pub(crate) async fn importer(&self, client: &ClusterClient) -> Result<Importer> {
         let beacons = Beacons::connect(client, &self.beacon_urls).await?;
         Ok(Importer::new(
@@ -78,11 +78,11 @@ impl Supply {
 pub struct ImportRequest {
     pub supply: Supply,
     pub scope: Scope,
-    /// Replaces the shares even of keys that all holders have.
+    /// Whether to replace a key's shares even if all holders have theirs.
     pub fresh_shares: bool,
     /// Interchange files, or directories of them, that are merged before a key is enabled.
     pub histories: Option<Vec<PathBuf>>,
-    /// The keys to take although they were deleted here, or had two signers.
+    /// The keys to import although the cluster has deleted them, or their history proves two signers.
     pub accept: Vec<PublicKey>,
 }
 
@@ -199,14 +199,15 @@ pub async fn import(
     Ok(report)
 }
 
-/// Also covers the keys that an earlier run has split, because that one may have died before this step.
+/// Ends a split: gives the holders the keys' last records, and erases the whole keys from the nodes' disks.
+/// `keys` includes those that an earlier run has split, because that run may have died before this step.
 async fn finish_split(
     client: &ClusterClient,
     importer: &Importer,
     keys: &[PublicKey],
     console: &dyn Console,
 ) -> Result<()> {
-    // A whole key has gone on signing while its shares were dealt.
+    // Pass the histories again, because each whole key went on signing while its shares were sent.
     for batch in keys.chunks(BATCH) {
         let passed = importer.pass_history_to_holders(batch).await;
         passed.context("the holders may lack the last records of the whole keys")?;
@@ -236,8 +237,8 @@ async fn connect(
     Ok(importer)
 }
 
-/// Asks with one key, to fail before minutes of decryption. Any error but 409 is left to
-/// the import itself, which retries.
+/// Checks with one key that the cluster accepts imports at all, so as to fail before minutes of decryption.
+/// Any error but status 409 is left to the import itself, which retries.
 async fn check_imports_are_accepted(client: &ClusterClient, key: Option<&PublicKey>) -> Result<()> {
     let Some(key) = key else {
         return Ok(());
@@ -253,8 +254,11 @@ async fn check_imports_are_accepted(client: &ClusterClient, key: Option<&PublicK
     }
 }
 
-/// No history shows whether the signer to which it was given has stopped again. Returns the keys that
-/// must stay out, because a host's objection has spared them the question.
+/// Asks the operator before a history brings deleted keys back, because no history shows whether the signer
+/// that took them over has stopped.
+///
+/// Returns the keys that must not be sent. A host has objected to them, so the operator was not asked, and
+/// they must stay out even if that host withdraws its objection.
 async fn ask_about_deleted_keys(
     sender: &Sender<'_>,
     to_send: &[PublicKey],
@@ -274,14 +278,15 @@ async fn ask_about_deleted_keys(
     if !returning.is_empty() {
         console.confirm(Question::Returning(&returning))?;
     }
-    // A paused cluster objects to every whole key, and yet takes it.
+    // Hold back no whole key: a paused cluster objects to all of them in a check, although it would import them.
     if !sender.importer.splits_keys() {
         refused.clear();
     }
     Ok(refused)
 }
 
-/// Tells the holders what they must know even if the command is interrupted.
+/// Tells the holders of the deletions that they have missed, and of the unconfirmed keys that a repair will
+/// send. This comes before any share, so that they know it even if the job is interrupted.
 async fn prepare_holders(view: &View, selection: &Selection) -> Result<()> {
     view.pass_on_deletions().await?;
     if selection.is_repair() {
@@ -323,7 +328,7 @@ async fn send(
         conflicting.extend(two_signers.into_iter().filter(|key| !accept.contains(key)));
     }
 
-    // Decryption goes on while threshold keys wait for the end of an epoch.
+    // Queue more batches of threshold keys, so that decryption goes on while a batch waits for the end of an epoch.
     let queued_batches = if importer.splits_keys() { 8 } else { 1 };
     let (queue, batches) = mpsc::channel(queued_batches);
     let transfer = futures::future::join(
@@ -357,7 +362,7 @@ async fn send(
     Ok(outcomes)
 }
 
-/// Reports the outcomes, and the keys that should have been among them.
+/// Adds the outcomes to the report, and also the keys that were expected but not found in any source.
 fn conclude(
     report: &mut ImportReport,
     mut outcomes: Vec<KeyOutcome>,

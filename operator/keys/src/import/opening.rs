@@ -1,4 +1,5 @@
-//! Decrypts the keys of the sources, and gathers them into batches.
+//! Decrypts the keys of the sources, and gathers them into batches. Decryption is slow, so a key that will
+//! not be sent is skipped if its public key is known beforehand.
 
 use super::batch::{BATCH, OpenedKey};
 use super::report::{DUPLICATE, TWO_SIGNERS};
@@ -18,11 +19,11 @@ use tokio::sync::mpsc;
 /// interrupted.
 const BATCH_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// Yields only the keys that the selection sends.
+/// The decryption in progress. It yields only the keys that the selection sends.
 pub(super) struct Opening<'a> {
     /// The keys to send, with their origins. Complete only after [`Self::name_all`].
     pub(super) named: BTreeMap<PublicKey, String>,
-    /// Those among them that are not sent after all, with the reasons.
+    /// The keys in `named` that must not be sent after all, with the reasons.
     pub(super) refused: BTreeMap<PublicKey, String>,
     has_unnamed: bool,
     opened_early: VecDeque<Result<OpenedKey, KeyOutcome>>,
@@ -43,7 +44,7 @@ impl<'a> Opening<'a> {
                 .is_some_and(|key| selection.is_silent(&key))
         });
 
-        // A key that its client has disabled is expected to sign elsewhere.
+        // Leave out a key that its validator client has disabled, because it is expected to sign elsewhere.
         let enabled = candidates.iter().filter(|candidate| {
             !matches!(
                 candidate.material,
@@ -69,7 +70,8 @@ impl<'a> Opening<'a> {
         }
     }
 
-    /// Decrypts everything now, if a wallet or a remote secret shows its keys no sooner.
+    /// Completes `named`. A wallet or a remote secret reveals its public keys only when it is decrypted, so
+    /// if there is such a source, this decrypts all keys now.
     pub(super) async fn name_all(&mut self) {
         while self.has_unnamed
             && let Some(opened) = decrypt_next(&mut self.loading, self.console).await

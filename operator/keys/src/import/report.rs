@@ -27,7 +27,7 @@ pub struct ImportReport {
     pub stopped: Option<String>,
     /// The weakest encryption with which any secret was sent.
     pub encryption: Option<Encryption>,
-    /// Errors that are about a whole source, not about a key.
+    /// How many of the errors are about a whole source rather than a key.
     #[serde(skip)]
     pub(super) sources_failed: usize,
     /// Whether a key may have reached the cluster, whatever the answers were.
@@ -60,7 +60,7 @@ impl KeyOutcome {
         }
     }
 
-    /// Keeps the message unless there is another reason.
+    /// Marks the key as skipped. A `reason` replaces the message.
     pub(super) fn skipped(self, reason: Option<&str>) -> Self {
         Self {
             status: SKIPPED,
@@ -100,7 +100,8 @@ impl ImportReport {
         self.stopped.is_none() && self.error == 0
     }
 
-    /// Whether the run has failed before any key could arrive. An error of a single key does not show that.
+    /// Whether it is certain that the run has left none of its keys in the cluster. An error for a single
+    /// key does not show that, because the key may have arrived all the same.
     pub const fn has_added_nothing(&self) -> bool {
         let is_sure = match self.stopped {
             Some(_) => !self.may_have_delivered,

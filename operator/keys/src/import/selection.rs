@@ -1,4 +1,5 @@
-//! Chooses which keys of the sources an import or a repair sends, and accounts for the others.
+//! Chooses which keys of the sources an import or a repair sends, and accounts for the others. A source may
+//! hold keys that sign elsewhere, so a repair sends only those that the cluster already has.
 
 use super::report::DUPLICATE;
 use crate::console::{Console, KeyOutcome, Question};
@@ -14,35 +15,37 @@ const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. 
 
 const NOT_HERE: &str = "not a key of this cluster";
 
-/// Which keys the operator means.
+/// Which keys of the sources an import covers.
 #[derive(Debug, Clone)]
 pub enum Scope {
     /// Every key of the sources.
     All,
     Named(BTreeSet<PublicKey>),
-    /// Those that the cluster has.
+    /// The keys that the cluster already has.
     Repair,
-    /// Like a repair, and the whole keys get shares too. If keys are named, only those.
+    /// Like `Repair`, and the cluster's whole keys are split into shares too. If keys are named, only those
+    /// are covered.
     Split(Option<BTreeSet<PublicKey>>),
 }
 
+/// The cluster's keys, sorted by what this import must do about each.
 pub(super) struct Selection {
     scope: Scope,
     wants_fresh_shares: bool,
-    /// The cluster has these, and they need nothing.
+    /// The keys that the cluster has, and that need nothing.
     pub(super) complete: BTreeSet<PublicKey>,
     /// The cluster's keys that need new shares, each with whether it signs now.
     due: BTreeMap<PublicKey, bool>,
-    /// Those among them that only the log vouches for.
+    /// The keys in `due` that the log lists, but the holders do not confirm.
     pub(super) unconfirmed: Vec<PublicKey>,
-    /// Those among them that are whole.
+    /// The keys in `due` that are whole, and are to be split.
     pub(super) to_split: BTreeSet<PublicKey>,
     /// The keys that are not sent, and count as errors.
     refused: BTreeMap<PublicKey, String>,
     /// The other keys that a holder knows, and that the log lacks.
     strays: BTreeMap<PublicKey, String>,
-    /// The keys that the holders confirm. An import does not add these, even if the log lacks them, or
-    /// one holder says that they were deleted.
+    /// The keys that the holders confirm. Sending one counts as a repair and not as an addition, even if
+    /// the log lacks it, or one holder says that it was deleted.
     with_holders: BTreeSet<PublicKey>,
 }
 
@@ -154,7 +157,8 @@ impl Selection {
         }
     }
 
-    /// Asks the operator, unless it is plain that no key among these has another signer.
+    /// Asks the operator if a key in `to_send` might have another signer: when a repair covers unconfirmed
+    /// keys, or when an import both repairs keys and adds new ones.
     pub(super) fn confirm(&self, to_send: &[PublicKey], console: &dyn Console) -> JobResult<()> {
         if self.is_repair() {
             if self.unconfirmed.is_empty() {
@@ -163,7 +167,8 @@ impl Selection {
             return console.confirm(Question::Unconfirmed(&self.unconfirmed));
         }
 
-        // Unless all the cluster's keys are unconfirmed, such a key may be a forged entry.
+        // An unconfirmed key may be a forged entry in the log, so it counts as added. The exception is when
+        // all keys that need shares are unconfirmed, as after a restore.
         let is_doubtful = |key: &PublicKey| {
             self.unconfirmed.len() < self.due.len() && self.unconfirmed.binary_search(key).is_ok()
         };
@@ -186,10 +191,12 @@ impl Selection {
             .count()
     }
 
-    /// Gives the reason why a key of the sources was not opened, if that was this selection.
+    /// Corrects the outcome of a key that was not sent, if this selection is the reason: it becomes skipped
+    /// or refused.
     pub(super) fn explain(&self, outcome: KeyOutcome) -> KeyOutcome {
         let Some(key) = outcome.pubkey else {
-            // If one of the cluster's keys was in there, it is reported as missing.
+            // A repair skips a file whose key is unknown. If that was one of the cluster's keys, it is
+            // reported as missing.
             return if self.is_repair() {
                 outcome.skipped(None)
             } else {
@@ -216,7 +223,8 @@ impl Selection {
         }
     }
 
-    /// The errors and the warnings about keys that need something which these outcomes lack.
+    /// Returns errors and warnings about the keys that were named or need shares, but have no outcome
+    /// because no source had them. Also warns about the `strays` that this run has not imported.
     pub(super) fn describe_missing(
         &self,
         outcomes: &[KeyOutcome],

@@ -1,4 +1,5 @@
-//! Checks the list of holders before an import splits keys among them.
+//! Compares the administrator's list of holders with the cluster's voters before an import. The list alone
+//! decides who gets a share, so an outdated one would split keys among the wrong hosts.
 
 use consigner_client::ClusterClient;
 use consigner_client::cross_check::{self, View};
@@ -20,7 +21,8 @@ pub(super) async fn warnings(client: &ClusterClient, view: &View) -> Vec<String>
     warnings
 }
 
-/// The voters come from the log, so they never decide who gets a share.
+/// The ids of the voters. They come from the log, which any member can write, so they must never decide who
+/// gets a share.
 async fn voters(client: &ClusterClient) -> Option<BTreeSet<u64>> {
     let read =
         |status: &ClusterStatus| Some(status.reports().next()?.voters.iter().copied().collect());
@@ -28,7 +30,8 @@ async fn voters(client: &ClusterClient) -> Option<BTreeSet<u64>> {
     voters.despite_doubts("they can only stop an import, or warn")
 }
 
-/// Why an outdated or damaged list must not be used: it would split keys 2 of 3 in a larger cluster.
+/// Returns an objection if the list has only three holders, but the cluster has more voters. Such a list is
+/// outdated or damaged, and would split keys 2 of 3, which does not withstand one intruder.
 pub(super) async fn objection_to_list(client: &ClusterClient, holders: usize) -> Option<String> {
     if holders > 3 {
         return None;

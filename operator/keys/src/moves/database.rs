@@ -1,4 +1,5 @@
-//! Describes what Web3Signer's database holds.
+//! Warns about the content of Web3Signer's database. An old copy of it looks valid, but lacks the newest
+//! signing records.
 
 use consigner_base::time;
 use consigner_node::archive::list_first_keys;

@@ -1,4 +1,5 @@
-//! The hand-back: validators leave the cluster and sign in Web3Signer again.
+//! The hand-back: moves validators from the cluster to Web3Signer. A key is enabled there only after the
+//! cluster has deleted it, and together with the history that the deletion returns.
 
 use super::report::{ERROR, LEFT, MOVES, MoveReport, UNCHANGED, move_all};
 use super::sides::{Sides, fetch_cluster_history};
@@ -118,7 +119,8 @@ pub async fn hand_back(
     Ok(report)
 }
 
-/// If Web3Signer has the key enabled, it is the signer that was seen.
+/// Whether doppelganger protection has seen a signer for the key that is neither the cluster nor
+/// Web3Signer. If Web3Signer has the key enabled, it is taken to be the signer that was seen.
 fn has_third_signer(sides: &Sides, key: &PublicKey) -> bool {
     matches!(sides.hold_of(key), Some(Held::Blocked | Held::Seen))
         && !sides.signers.is_enabled_in_web3signer(key)
@@ -128,7 +130,8 @@ fn has_third_signer(sides: &Sides, key: &PublicKey) -> bool {
 /// they were moved without it.
 async fn merge_history(sides: &Sides, keys: &[PublicKey], console: &dyn Console) -> Result<()> {
     let history = if sides.client.has_threshold_keys() {
-        // Only the log says that these keys have left, and it stops no holder.
+        // Delete the keys again. Only the log says that they have left, and a deletion in the log does not
+        // stop their holders.
         let deletion = keys::delete(&sides.client, keys).await?;
         for (key, result) in keys.iter().zip(deletion.data) {
             if result.status == "error" {
@@ -172,8 +175,9 @@ async fn move_batch(
         let mut history = fetch_cluster_history(client, &held, None)
             .await
             .map_err(|error| not_moved_error(&error.to_string()))?;
-        // Any member can write to the log, and the database keeps the first root that it gets: a forged one
-        // would let Web3Signer sign a rival as a repeat. The deletion below brings the history.
+        // With threshold keys, write no records yet; the deletion below returns them. Any member can forge
+        // a record in the log, and the database keeps the first signing root that it gets. A forged root
+        // would let Web3Signer sign a conflicting message as if it were a repeat.
         if client.has_threshold_keys() {
             history = Interchange::new(*history.genesis_validators_root());
         }

@@ -1,5 +1,5 @@
-//! Validators move between Web3Signer and the cluster
-//! in batches, and never sign in both places at once.
+//! Moves validators between Web3Signer and the cluster. They move in batches, and never sign in both places
+//! at once.
 //!
 //! ```text
 //! take-over: decrypt the keys -> disable in Web3Signer's database, read the history -> import into the cluster
@@ -30,6 +30,6 @@ use consigner_postgres::web3signer::Web3SignerDb;
 pub struct MoveRequest {
     pub database: Web3SignerDb,
     pub client: ClusterClient,
-    /// Only reports what would move.
+    /// Whether to only report what would move, and change nothing.
     pub dry_run: bool,
 }

@@ -1,4 +1,5 @@
-//! The checks that both directions of a move make before anything changes.
+//! The checks that both directions of a move make before anything changes. A key has no signer during its
+//! move, so whatever would keep it from signing at the destination must be found first.
 
 use super::database::describe_validators;
 use super::report::MoveReport;
@@ -184,7 +185,7 @@ pub(super) async fn check(
     })
 }
 
-/// The keys whose holders lack Web3Signer's records, whatever the log has.
+/// In a take-over, the threshold keys whose holders do not enforce Web3Signer's records, even if the log has them.
 fn unenforced_histories(sides: &Sides, way: Way) -> BTreeSet<PublicKey> {
     let validators = sides.web3signer_records.validators.iter();
     let histories = validators.filter_map(|validator| validator.history.as_ref());

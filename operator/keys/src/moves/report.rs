@@ -68,7 +68,7 @@ impl MoveReport {
         self.warnings.push(warning);
     }
 
-    /// Records an outcome, and tells it at once.
+    /// Records an outcome, and passes it to the console at once.
     pub(super) fn add(&mut self, outcome: MoveOutcome, console: &dyn Console) {
         console.tell(Event::Moved(&outcome));
         self.data.push(outcome);

@@ -1,4 +1,4 @@
-//! The two sides of a move: Web3Signer's database and the cluster.
+//! Reads the two sides of a move, Web3Signer's database and the cluster, before any key moves.
 
 use super::signers::Signers;
 use consigner_base::bail;
@@ -27,7 +27,7 @@ pub(super) struct Sides {
 }
 
 impl Sides {
-    /// What doppelganger protection does with a key that the cluster has.
+    /// The doppelganger hold on a key of the cluster, if it has one.
     pub(super) fn hold_of(&self, key: &PublicKey) -> Option<Held> {
         self.view.entry(key)?.hold
     }
@@ -58,7 +58,8 @@ impl Sides {
         view.require_holders(threshold(view.hosts().len()))
             .context("nothing was changed")?;
         let cluster_keys = view.select(|key| {
-            // A key that the log lacks has not arrived, but its holders can still hand it back.
+            // A threshold key that the log lacks has not finished a take-over. For a hand-back it still
+            // counts as the cluster's, because its holders have shares.
             let has_arrived = key.custody().is_logged() || matches!(way, Way::Back);
             key.is_whole() || (key.is_with_holders() && has_arrived)
         });

@@ -1,4 +1,5 @@
-//! The take-over: validators leave Web3Signer and sign in the cluster.
+//! The take-over: moves validators from Web3Signer to the cluster. A key is imported only after it is
+//! disabled in Web3Signer's database, so that the history read from there is complete.
 
 use super::MoveRequest;
 use super::database::{database_warnings, describe_validators};
@@ -26,7 +27,8 @@ use std::sync::Arc;
 /// an older one triggers a warning.
 const AGE_EPOCHS_MAX: u64 = 10;
 
-/// `accept` names the keys to move although the cluster has deleted them.
+/// Moves the keys of `supply` from Web3Signer to the cluster. `accept` names the keys to move although the
+/// cluster has deleted them.
 pub async fn take_over(
     request: MoveRequest,
     supply: &Supply,
@@ -188,7 +190,8 @@ async fn run_preflight(
             .refused
             .extend(objections(importer, batch, terms).await?);
     }
-    // Web3Signer's history ends before such a deletion, so it must not bring the key back.
+    // These keys may have arrived and been deleted since. Web3Signer's history ends before such a deletion
+    // and must not bring the key back, so check them without it.
     for batch in result.may_have_arrived.chunks(BATCH) {
         let terms = importer.terms(None, accept);
         result
@@ -223,7 +226,8 @@ async fn objections(
         .collect()
 }
 
-/// A threshold key that the cluster has may still lack its shares, as after a restore.
+/// Turns the outcome into an error if the cluster lists a threshold key but too few holders have a share,
+/// as after a restore. Otherwise checks the key's hold.
 fn check_can_sign(sides: &Sides, outcome: MoveOutcome) -> MoveOutcome {
     match outcome
         .pubkey
@@ -238,7 +242,8 @@ fn check_can_sign(sides: &Sides, outcome: MoveOutcome) -> MoveOutcome {
     }
 }
 
-/// A key that the cluster had before the move keeps its hold.
+/// Adds the key's doppelganger hold to its outcome, because a key that the cluster had before the move
+/// keeps its hold. A blocked key becomes an error.
 fn check_hold(sides: &Sides, outcome: MoveOutcome) -> MoveOutcome {
     let hold = outcome.pubkey.and_then(|key| sides.hold_of(&key));
     let (status, message) = match hold.filter(|_| [MOVED, UNCHANGED].contains(&outcome.status)) {

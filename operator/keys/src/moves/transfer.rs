@@ -38,7 +38,7 @@ pub(super) struct Transfer<'a> {
     pub(super) cluster: &'a str,
     /// The genesis validators root of both sides.
     pub(super) root: Root,
-    /// Keys named with `--accept`.
+    /// The keys to move although the cluster has deleted them.
     pub(super) accept: &'a [PublicKey],
 }
 
