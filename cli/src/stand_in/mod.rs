@@ -44,6 +44,8 @@ pub(crate) fn main(mode: &Mode, args: &RunArgs) -> CommandResult {
     }
     require_linux("run")?;
 
+    // The first start makes the master key and the CAs' keys. The node reports it if this fails.
+    let _hardening = consigner_keys::harden_process();
     let runtime = run::runtime()?;
     let stop = runtime.block_on(async { stop_signal() })?;
     let volume = Volume::lock(mode)?;
