@@ -203,12 +203,15 @@ impl Tools {
         let client = connect(goal)?.with_old_holders_stopped(repair.are_old_holders_stopped);
         let report = import(&client, &repair.request, &*self.console).await;
         // The repair defers signals until a batch is done. Undo that, so that the later steps can be interrupted.
-        interrupt::stop_deferring()?;
+        let was_signalled = interrupt::stop_deferring()?;
 
         let report = report.map_err(JobError::into_error)?;
         self.console.show(StepResult::Repaired(&report));
         if report.is_empty() || !report.is_complete() {
             bail!("`consigner keys repair` has failed for the reason above");
+        }
+        if was_signalled {
+            bail!("the keys are repaired, but a signal has asked to stop");
         }
         Ok(())
     }

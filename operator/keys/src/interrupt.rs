@@ -2,7 +2,7 @@
 //! example, a threshold key cannot sign between its stop and the arrival of its new shares.
 
 use futures::stream::{self, StreamExt as _};
-use signal_hook::flag::register_conditional_default;
+use signal_hook::flag::{register, register_conditional_default};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use tokio::signal::unix::{SignalKind, signal};
@@ -17,6 +17,9 @@ const SIGNALS: [SignalKind; 3] = [
 /// another that ends the process while this flag is set.
 static ENDS_ON_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
+/// Whether a signal has come since [`defer`] was first called. That function hears none after its work.
+static WAS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
 /// Runs `work` to its end, and calls `on_signal` for each SIGINT, SIGTERM or SIGHUP meanwhile. A
 /// second one does no more than the first, because `timeout` and a closing terminal send two. The
 /// process ignores these signals afterwards, so the command must end soon, or call [`stop_deferring`].
@@ -25,6 +28,7 @@ pub async fn defer<T>(work: impl Future<Output = T>, on_signal: impl Fn()) -> st
     let mut signals = stream::SelectAll::new();
     for kind in SIGNALS {
         if !is_ignored(kind) {
+            register(kind.as_raw_value(), Arc::clone(&WAS_SIGNALLED))?;
             let mut signal = signal(kind)?;
             signals.push(stream::poll_fn(move |context| signal.poll_recv(context)));
         }
@@ -40,13 +44,14 @@ pub async fn defer<T>(work: impl Future<Output = T>, on_signal: impl Fn()) -> st
     }
 }
 
-/// Lets the signals end the process again, for a command that has further steps.
-pub fn stop_deferring() -> std::io::Result<()> {
+/// Lets the signals end the process again, for a command that has further steps. Returns whether one has
+/// come meanwhile, in which case the command must take none of those steps.
+pub fn stop_deferring() -> std::io::Result<bool> {
     ENDS_ON_SIGNAL.store(true, Ordering::SeqCst);
     for kind in SIGNALS.into_iter().filter(|kind| !is_ignored(*kind)) {
         register_conditional_default(kind.as_raw_value(), Arc::clone(&ENDS_ON_SIGNAL))?;
     }
-    Ok(())
+    Ok(WAS_SIGNALLED.load(Ordering::SeqCst))
 }
 
 /// Whether the process ignores this signal, as it does SIGHUP under `nohup`. Only Linux reveals that
@@ -57,4 +62,16 @@ fn is_ignored(kind: SignalKind) -> bool {
         .lines()
         .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     mask.is_some_and(|mask| mask & (1 << (kind.as_raw_value() - 1)) != 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_signal_after_the_work_is_not_lost() {
+        defer(async {}, || ()).await.unwrap();
+        signal_hook::low_level::raise(SignalKind::terminate().as_raw_value()).unwrap();
+        assert!(stop_deferring().unwrap());
+    }
 }
