@@ -6,6 +6,7 @@
 
 use crate::remote::Login;
 use consigner_base::bail;
+use consigner_base::durable::{self, SECRET};
 use consigner_base::error::{Context as _, Result};
 use consigner_client::ClusterClient;
 use consigner_client::job::JobError;
@@ -95,16 +96,19 @@ impl Tools {
     /// The file also tells `init update --cancel` that the node may have joined.
     pub async fn make_token(&self, goal: &Goal, id: u64) -> Result<Zeroizing<Vec<u8>>> {
         let file = goal.dir.join(format!("node{id}/{JOIN_TOKEN}"));
-        if file.exists() {
-            std::fs::remove_file(&file)?;
-        }
-        match members::create_join_token(&connect(goal)?, id, JOIN_TOKEN_LIFE, Some(&file)).await {
-            Ok(token) => self.console.show(StepResult::TokenSaved(&token, &file)),
-            Err(error) => bail!(
-                "{error}. If that id is used up, run `consigner init node HOST --replaces {id}`"
-            ),
-        }
-        batch::read_bytes(&file)
+        let token =
+            match members::create_join_token(&connect(goal)?, id, JOIN_TOKEN_LIFE, None).await {
+                Ok(token) => token,
+                Err(error) => bail!(
+                    "{error}. If that id is used up, run `consigner init node HOST --replaces {id}`"
+                ),
+            };
+        // An earlier token's file is replaced only now, so that a failure does not take that sign away.
+        let content = Zeroizing::new([token.token.0.as_bytes(), b"\n"].concat());
+        durable::replace(&file, &content, SECRET)
+            .with_context(|| batch::write_error_context(&file))?;
+        self.console.show(StepResult::TokenSaved(&token, &file));
+        Ok(content)
     }
 
     /// Adds the node as a learner.
