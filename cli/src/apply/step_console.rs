@@ -45,7 +45,7 @@ impl StepConsole for StepTerminal {
             StepResult::TokenSaved(token, file) => join_token::describe_saved(token, file),
             StepResult::Formed(formed) => init::describe(formed),
             StepResult::MembersChanged(change, membership) => members::describe(change, membership),
-            StepResult::Status(status) => status::render_wide(status),
+            StepResult::Status(status) => status::render_for_stderr(status),
             StepResult::Resumed(resumption) => {
                 resume::warn_of_doubts(resumption);
                 resume::describe(resumption)

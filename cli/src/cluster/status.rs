@@ -170,9 +170,14 @@ fn describe_hosts(status: &Status) -> String {
     overview::join_escaped(&[format!("hosts: {}", hosts.join(", "))])
 }
 
-/// The whole status, as in a pipe.
-pub(crate) fn render_wide(status: &Status) -> String {
-    render_once(status, Layout::Wide, time::now_secs().cast_signed())
+/// The status as the step of another command shows it.
+pub(crate) fn render_for_stderr(status: &Status) -> String {
+    let layout = if std::io::stderr().is_terminal() {
+        Layout::Compact
+    } else {
+        Layout::Wide
+    };
+    render_once(status, layout, time::now_secs().cast_signed())
 }
 
 fn render_once(status: &Status, layout: Layout, now: i64) -> String {

@@ -164,15 +164,13 @@ impl Login {
     pub async fn set_aside(&self, goal: &Goal, host: &str, successor: &str) -> Result<()> {
         let answer = self.data_task(goal, host, &["survey-places"], &[]).await?;
         let places = Found::parse(&String::from_utf8_lossy(&answer))?.texts;
-        if has_earlier_node_aside(
+        let must_make_room = has_earlier_node_aside(
             places.contains_key("configuration"),
             places.contains_key("old-data"),
-        ) {
-            self.data_task(goal, host, &["date-old-files"], &[]).await?;
-        }
-        self.data_task(goal, host, &["set-aside", successor], &[])
-            .await
-            .map(drop)
+        );
+        let mut task = vec!["set-aside", successor];
+        task.extend(must_make_room.then_some("--make-room"));
+        self.data_task(goal, host, &task, &[]).await.map(drop)
     }
 
     pub async fn survey_data(&self, goal: &Goal, host: &str) -> Result<String, Failure> {

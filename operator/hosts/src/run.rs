@@ -291,7 +291,7 @@ impl Run<'_> {
         let complaint = match await_health(&self.goal, SETTLE_TIME).await {
             Ok(status) if is_healthy(&status) => return Ok(()),
             Ok(status) => status.overview.map_or_else(
-                || "not all nodes are ready".to_owned(),
+                || "the cluster is not healthy".to_owned(),
                 |Overview { verdict, .. }| {
                     format!(
                         "{}: {}. {}",

@@ -5,6 +5,7 @@ mod holders;
 
 use crate::Notify;
 use consigner_base::durable;
+use consigner_base::error::one_line;
 use consigner_client::job::{JobResult, failed};
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_status::MembershipChange;
@@ -106,9 +107,15 @@ pub async fn create_join_token(
 
     let text = format!("{}\n", created.token.0);
     if let Err(error) = durable::create(file, text.as_bytes(), durable::SECRET) {
-        // The token could not be saved, so revoke it. If that fails too, it expires unused.
-        let _best_effort = revoke_join_token(client, &created.id).await;
-        return Err(failed(format!("{}: {error}", file.display())));
+        let mut message = format!("{}: {error}", file.display());
+        if let Err(error) = revoke_join_token(client, &created.id).await {
+            message = format!(
+                "{message}\nthe token {} stays valid until it expires: {}",
+                created.id,
+                one_line(&error)
+            );
+        }
+        return Err(failed(message));
     }
     Ok(created)
 }

@@ -117,8 +117,9 @@ survey_places() {
     echo fact end
 }
 
-# set_aside [SUCCESSOR]
+# set_aside SUCCESSOR [--make-room]
 set_aside() {
+    if [ $# = 2 ]; then date_old_files; fi
     mkdir -p "$old"
     if [ -n "$1" ]; then
         if [ -s $config ] && [ ! -e "$old/successor" ] && ! systemctl --quiet is-enabled consigner 2>/dev/null &&
