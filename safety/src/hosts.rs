@@ -85,7 +85,7 @@ pub enum Occupant {
     /// A node of this cluster.
     Node(u64),
     /// A node of another cluster, or one that cannot be identified.
-    Stranger,
+    ForeignNode,
 }
 
 /// How a node that is no member yet gets its host.
@@ -97,7 +97,7 @@ pub enum Placement {
     Refuse,
 }
 
-/// `dismissed` are the nodes that the operator has ordered to be replaced or removed.
+/// `dismissed` are the nodes that the operator wants to be replaced or removed.
 pub fn place(id: u64, occupant: Occupant, dismissed: &BTreeSet<u64>) -> Placement {
     match occupant {
         Occupant::Nobody => Placement::Install,
@@ -105,7 +105,7 @@ pub fn place(id: u64, occupant: Occupant, dismissed: &BTreeSet<u64>) -> Placemen
         Occupant::Node(other) if dismissed.contains(&other) => Placement::SetAside,
         // An interrupted run leaves these, because it moves the configuration first.
         Occupant::Remains => Placement::SetAside,
-        Occupant::Node(_) | Occupant::Stranger | Occupant::Unknown => Placement::Refuse,
+        Occupant::Node(_) | Occupant::ForeignNode | Occupant::Unknown => Placement::Refuse,
     }
 }
 
@@ -114,7 +114,7 @@ pub fn place(id: u64, occupant: Occupant, dismissed: &BTreeSet<u64>) -> Placemen
 pub enum Formation {
     /// A copy, or a directory of an earlier release. It may have had a cluster.
     Unknown,
-    /// Writing the directory was the order to form a cluster.
+    /// Writing the directory was the request to form a cluster.
     New,
     Installing,
     /// All nodes were installed, and the cluster may exist.
@@ -140,16 +140,16 @@ impl Founder {
             Occupant::Nobody => Self::Empty,
             Occupant::Node(own) if own == id && says_no_cluster => Self::Waiting,
             Occupant::Node(own) if own == id => Self::Silent,
-            Occupant::Node(_) | Occupant::Remains | Occupant::Stranger | Occupant::Unknown => {
+            Occupant::Node(_) | Occupant::Remains | Occupant::ForeignNode | Occupant::Unknown => {
                 Self::Doubtful
             }
         }
     }
 }
 
-/// A second cluster would lack the slashing history of the first. `is_ordered` is the operator's
+/// A second cluster would lack the slashing history of the first. `is_requested` is the operator's
 /// word that there never was one; it counts only where nothing says otherwise.
-pub fn may_form(formation: Formation, is_ordered: bool, founders: &[Founder]) -> bool {
+pub fn may_form(formation: Formation, is_requested: bool, founders: &[Founder]) -> bool {
     let has = |founder| founders.contains(&founder);
     if has(Founder::Doubtful) {
         return false;
@@ -157,8 +157,8 @@ pub fn may_form(formation: Formation, is_ordered: bool, founders: &[Founder]) ->
 
     match formation {
         // Whoever has installed nodes by other means may have formed them too.
-        Formation::New => !has(Founder::Silent) && (is_ordered || !has(Founder::Waiting)),
-        Formation::Unknown => !has(Founder::Silent) && is_ordered,
+        Formation::New => !has(Founder::Silent) && (is_requested || !has(Founder::Waiting)),
+        Formation::Unknown => !has(Founder::Silent) && is_requested,
         Formation::Installing => true,
         Formation::Forming => !has(Founder::Empty),
         Formation::Formed => false,
@@ -294,7 +294,7 @@ mod tests {
             (Occupant::Node(1), Placement::SetAside),
             (Occupant::Remains, Placement::SetAside),
             (Occupant::Node(2), Placement::Refuse),
-            (Occupant::Stranger, Placement::Refuse),
+            (Occupant::ForeignNode, Placement::Refuse),
             (Occupant::Unknown, Placement::Refuse),
         ] {
             assert_eq!(place(4, occupant, &dismissed), expected, "{occupant:?}");
@@ -310,7 +310,7 @@ mod tests {
             (Occupant::Node(1), Silent, Waiting),
             (Occupant::Node(2), Doubtful, Doubtful),
             (Occupant::Remains, Doubtful, Doubtful),
-            (Occupant::Stranger, Doubtful, Doubtful),
+            (Occupant::ForeignNode, Doubtful, Doubtful),
             (Occupant::Unknown, Doubtful, Doubtful),
         ] {
             let founders = [false, true].map(|is_waiting| Founder::of(1, occupant, is_waiting));
@@ -322,7 +322,7 @@ mod tests {
     fn empty_hosts_are_no_reason_to_form() {
         use Founder::{Doubtful, Empty, Silent, Waiting};
 
-        for (formation, founder, unasked, ordered) in [
+        for (formation, founder, unasked, requested) in [
             (Formation::New, Empty, true, true),
             (Formation::New, Waiting, false, true),
             (Formation::New, Silent, false, false),
@@ -332,9 +332,9 @@ mod tests {
             (Formation::Forming, Waiting, false, false),
             (Formation::Formed, Empty, false, false),
         ] {
-            let verdicts =
-                [false, true].map(|is_ordered| may_form(formation, is_ordered, &[Empty, founder]));
-            assert_eq!(verdicts, [unasked, ordered], "{formation:?}, {founder:?}");
+            let verdicts = [false, true]
+                .map(|is_requested| may_form(formation, is_requested, &[Empty, founder]));
+            assert_eq!(verdicts, [unasked, requested], "{formation:?}, {founder:?}");
         }
     }
 }

@@ -309,9 +309,9 @@ impl ApplyArgs {
 
     fn repair(&self, scope: Scope, has_threshold_keys: bool) -> CommandResult<Repair> {
         // The `join.sh` in directories of 0.5.0 relies on a repair after `--only joins`.
-        let is_ordered =
+        let is_requested =
             self.repair.supply.fresh_shares || (has_threshold_keys && scope == Scope::Joins);
-        if self.repair.given.is_empty() && !is_ordered {
+        if self.repair.given.is_empty() && !is_requested {
             return Ok(Repair::NoKeystores);
         }
         if !has_threshold_keys || !scope.has_joins() {
@@ -319,7 +319,7 @@ impl ApplyArgs {
                 "leave out the flags of `keys repair`: they are only for a change of hosts with threshold keys",
             ));
         }
-        Ok(if is_ordered {
+        Ok(if is_requested {
             Repair::Always
         } else {
             Repair::IfNeeded

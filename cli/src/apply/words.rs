@@ -8,7 +8,7 @@ use consigner_directory::goal::{
 use consigner_hosts::findings::{
     BackupObstacle, Evidence, NotFormed, Refusal, Remark, RestartObstacle, Shortfall,
 };
-use consigner_hosts::plan::sealing::why_stuck;
+use consigner_hosts::plan::sealing::describe_broken_tpm;
 use consigner_hosts::remote::OLD_FILES;
 use consigner_raft::VOTERS_MAX;
 
@@ -241,7 +241,7 @@ pub(crate) fn describe_remark(remark: &Remark, goal: &Goal) -> String {
              program: add --package FILE",
             name(*node)
         ),
-        Remark::BrokenTpm(node) => format!("{}: {}", name(*node), why_stuck()),
+        Remark::BrokenTpm(node) => format!("{}: {}", name(*node), describe_broken_tpm()),
         Remark::UnusableTpm(node) => format!(
             "{} has a TPM, but systemd cannot use it, so a copy of its disk opens the keys. \
              See docs/reference/apply.md#the-master-key-and-the-tpm",
@@ -372,7 +372,7 @@ fn describe_restart_obstacle(obstacle: RestartObstacle) -> String {
         RestartObstacle::NoMember => {
             "it is no member yet. `consigner apply` lets it join".to_owned()
         }
-        RestartObstacle::BrokenTpm => why_stuck(),
+        RestartObstacle::BrokenTpm => describe_broken_tpm(),
         RestartObstacle::TooFewHostsAnswer => TOO_FEW_HOSTS.to_owned(),
         RestartObstacle::Needed(shortfall) => format!(
             "{shortfall}. Repeat this once a node can be spared, or accept a pause in \

@@ -39,7 +39,7 @@ pub(super) async fn main(args: &ListArgs) -> CommandResult {
         return idle::main(&args.access, &client, idle_for).await;
     }
 
-    let listing = KeyList::take(&client).await;
+    let listing = KeyList::fetch(&client).await;
     let failed = listing
         .endpoints
         .iter()

@@ -24,7 +24,7 @@ pub(super) struct Terminal<'a> {
 impl Terminal<'_> {
     /// Going back starts the old cluster's keys, which may have moved on while the restore stood still.
     fn check_way_back(&self, plan: &Plan<'_>) -> CommandResult<()> {
-        match plan.restarted.intersection(&plan.deleted).next() {
+        match plan.keys_signing_again.intersection(&plan.deleted).next() {
             Some(key) if !self.no_other_signer => Err(failed(format!(
                 "the old cluster would sign with {key} again, which you have deleted. If its other signer \
                  has been stopped for two epochs, pass --no-other-signer. Or finish this restore without \

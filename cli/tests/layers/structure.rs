@@ -323,7 +323,7 @@ fn a_call_to_one_node_is_found_in_every_form() {
 }
 
 #[test]
-fn commands_that_decide_about_keys_see_only_what_the_hosts_say_together() {
+fn jobs_that_decide_about_keys_see_only_cross_checked_answers() {
     let is_deciding = |module: &Module| {
         (1..=module.len()).any(|length| DECIDING.contains(&module[..length].join("::").as_str()))
     };

@@ -94,7 +94,7 @@ async fn deal_missing(
     secrets: &BTreeMap<PublicKey, SecretKey>,
 ) -> std::result::Result<Vec<KeyStatus>, CallError> {
     let named: Vec<_> = secrets.keys().copied().collect();
-    let view = View::take(admin, &named).await?;
+    let view = View::fetch(admin, &named).await?;
     let nodes = view.hosts().len();
     view.require_holders(nodes)?;
     view.pass_on_deletions().await?;

@@ -170,7 +170,7 @@ async fn check_holders(
     client: &ClusterClient,
     notify: Notify<'_>,
 ) -> std::result::Result<(), String> {
-    let view = View::take(client, &[])
+    let view = View::fetch(client, &[])
         .await
         .map_err(|error| one_line(&error))?;
     view.require_holders(view.hosts().len())

@@ -96,7 +96,7 @@ pub fn add_node(dir: &Path, new: &NewNode, warn: Warn<'_>) -> JobResult<AddedNod
 
     let principals = Principal::of_node(&plan, &node);
     let mut batch = batch_for_new_principals(&plan, dir, &principals, warn)?;
-    revoke::save_replaced(&Principal::removed(&old_plan, &plan), &mut batch);
+    revoke::save_replaced(&Principal::only_in(&old_plan, &plan), &mut batch);
     derive::add_common_files(&plan, &node, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
 

@@ -132,12 +132,12 @@ impl Goal {
         &self.targets[&Service::Node(id)].host
     }
 
-    /// A node's configuration. If `cannot_hold_keys`, the host's program is too old for doppelganger
+    /// A node's configuration. If `predates_protection`, the host's program is too old for doppelganger
     /// protection and would refuse its settings, so they are left out.
-    pub fn settings_for_program(&self, id: u64, cannot_hold_keys: bool) -> Zeroizing<Vec<u8>> {
+    pub fn settings_for_program(&self, id: u64, predates_protection: bool) -> Zeroizing<Vec<u8>> {
         let target = &self.targets[&Service::Node(id)];
         protection::left_out(&target.text(NODE_SETTINGS))
-            .filter(|_| cannot_hold_keys)
+            .filter(|_| predates_protection)
             .unwrap_or_else(|| target.files[NODE_SETTINGS].content.clone())
     }
 

@@ -83,10 +83,10 @@ impl Principal {
             .collect()
     }
 
-    /// The principals that are in the old plan but not in the new one.
-    pub fn removed(old: &Plan, new: &Plan) -> Vec<Self> {
-        let staying = Self::all(new);
-        Self::all(old)
+    /// The principals that `plan` has and `other` has not.
+    pub fn only_in(plan: &Plan, other: &Plan) -> Vec<Self> {
+        let staying = Self::all(other);
+        Self::all(plan)
             .into_iter()
             .filter(|principal| !staying.iter().any(|other| other.stem == principal.stem))
             .collect()

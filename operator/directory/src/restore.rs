@@ -83,13 +83,13 @@ pub fn write_successor(
         // Do not keep the old mode: removable media often show every file as world-readable.
         batch.create(&file, batch::read_bytes(&source.path(&file))?, SECRET);
     }
-    let added = Principal::removed(&plan, &old);
+    let added = Principal::only_in(&plan, &old);
     let issuers = plan
         .days
         .map(|days| Issuers::open(&added, days, &source, warn))
         .transpose()?;
     enroll(&added, issuers.as_ref(), &mut batch)?;
-    revoke::save_replaced_from(dir, &Principal::removed(&old, &plan), &mut batch);
+    revoke::save_replaced_from(dir, &Principal::only_in(&old, &plan), &mut batch);
     for node in &plan.nodes {
         derive::add_common_files(&plan, node, &mut batch)?;
     }

@@ -74,7 +74,7 @@ pub async fn update(dir: &Path, changes: &Changes, warn: Warn<'_>) -> JobResult<
     }
 
     let mut batch = Batch::new(dir);
-    revoke::save_replaced(&Principal::removed(&old_plan, &plan), &mut batch);
+    revoke::save_replaced(&Principal::only_in(&old_plan, &plan), &mut batch);
     if !changes.revoke.is_empty() {
         revoke_names(&mut plan, &changes.revoke, dir, &mut batch)?;
     }

@@ -99,7 +99,7 @@ impl Cluster {
     /// Whether node `id` is back after a restart, given the state of the cluster `before` it.
     ///
     /// If the cluster had no leader and still has none, the node only has to answer.
-    pub fn has_back(&self, id: u64, before: &Self) -> bool {
+    pub fn is_back(&self, id: u64, before: &Self) -> bool {
         let answers = self.answering.contains(&id);
         if before.leader.is_none() && self.leader.is_none() {
             return answers;
@@ -147,7 +147,7 @@ impl Cluster {
         if !client.has_threshold_keys() {
             return;
         }
-        match View::take(client, &[]).await {
+        match View::fetch(client, &[]).await {
             Ok(view) => self.read_holders(
                 &view,
                 &reported.map(|split| split.holders).unwrap_or_default(),

@@ -16,13 +16,13 @@ use zeroize::Zeroizing;
 #[derive(Clone, Default)]
 pub struct Facts {
     /// What was found of each service of the goal, or the error that kept the survey from looking.
-    pub services: BTreeMap<Service, Result<Found>>,
+    pub services: BTreeMap<Service, Result<ServiceFacts>>,
     pub cluster: Cluster,
 }
 
 /// The state of one service on its machine.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct ServiceFacts {
     /// The path of the service's program, if both the program and the service's user exist.
     pub program: Option<String>,
     /// What `consigner --version` prints.
@@ -47,7 +47,7 @@ pub struct Found {
     /// Whether the program can open a sealed master key.
     pub program_unseals: bool,
     /// Whether the program is too old for doppelganger protection, and refuses its settings.
-    pub cannot_hold_keys: bool,
+    pub predates_protection: bool,
     /// The checksum of each file of the host's present and former nodes as it is on the disk, by path. A large
     /// file has `-` instead.
     pub stored: BTreeMap<String, String>,
@@ -74,7 +74,7 @@ pub enum State {
     Stopped,
 }
 
-impl Found {
+impl ServiceFacts {
     /// Parses the output of the task `survey`. Lines that are no facts are skipped, since the login's shell may
     /// print some.
     pub fn parse(output: &str) -> Result<Self> {
@@ -104,7 +104,7 @@ impl Found {
                 "tpm-device" => found.tpm = Tpm::Unusable,
                 "tpm-works" => found.tpm = Tpm::Works,
                 "program-unseals" => found.program_unseals = true,
-                "cannot-hold-keys" => found.cannot_hold_keys = true,
+                "cannot-hold-keys" => found.predates_protection = true,
                 "stored" => drop(found.stored.insert(rest.trim_start().into(), first.into())),
                 "sealed" => found.add_sealed(rest, first),
                 "text" => {
@@ -188,7 +188,7 @@ impl Found {
             return if is_ours {
                 Occupant::Node(own_id)
             } else {
-                Occupant::Stranger
+                Occupant::ForeignNode
             };
         }
 
@@ -197,7 +197,7 @@ impl Found {
         if self.has(NODE_SETTINGS) && self.has(&format!("tls/node{id}-peer.key")) {
             Occupant::Node(id)
         } else if self.has(NODE_SETTINGS) || self.state == State::Running {
-            Occupant::Stranger
+            Occupant::ForeignNode
         } else if self.has_data {
             Occupant::Remains
         } else {
@@ -213,9 +213,9 @@ mod tests {
     #[test]
     fn half_an_answer_is_no_empty_host() {
         for output in ["", "Please log in as admin.\n", "fact state inactive\n"] {
-            assert!(Found::parse(output).is_err(), "{output}");
+            assert!(ServiceFacts::parse(output).is_err(), "{output}");
         }
-        let empty = Found::parse("Welcome!\nfact program \nfact state failed\nfact end\n");
-        assert!(empty == Ok(Found::default()));
+        let empty = ServiceFacts::parse("Welcome!\nfact program \nfact state failed\nfact end\n");
+        assert!(empty == Ok(ServiceFacts::default()));
     }
 }

@@ -3,7 +3,7 @@
 //! Secrets travel only on standard input and output, because every user can read a command line.
 //! `scripts/as-root.sh` routes both streams around `sudo`, which may record them.
 
-use crate::facts::Found;
+use crate::facts::ServiceFacts;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
 use consigner_base::output::shell_word;
@@ -39,7 +39,7 @@ const SSH_FAILED: i32 = 255;
 
 /// The command prefix that runs the tasks on a machine one at a time. A task goes on when its run is killed, so
 /// the next run's tasks must wait for it.
-const IN_TURN: [&str; 5] = [
+const TASK_LOCK: [&str; 5] = [
     "flock",
     "--close",
     "--timeout",
@@ -163,7 +163,7 @@ impl Login {
     /// takes its place, or empty.
     pub async fn set_aside(&self, goal: &Goal, host: &str, successor: &str) -> Result<()> {
         let answer = self.data_task(goal, host, &["survey-places"], &[]).await?;
-        let places = Found::parse(&String::from_utf8_lossy(&answer))?.texts;
+        let places = ServiceFacts::parse(&String::from_utf8_lossy(&answer))?.texts;
         let must_make_room = has_earlier_node_aside(
             places.contains_key("configuration"),
             places.contains_key("old-data"),
@@ -247,7 +247,7 @@ impl Login {
         // The buffer outlives `work`, so that after a timeout it still shows whether the login has succeeded.
         let mut errors = Vec::new();
         let work = async {
-            let (mut child, mut pipe) = self.start(host, &[&IN_TURN, words].concat()).await?;
+            let (mut child, mut pipe) = self.start(host, &[&TASK_LOCK, words].concat()).await?;
             let write = async move {
                 // A command that fails early reads nothing, and its own message says more.
                 let _broken_pipe = pipe.write_all(input).await;

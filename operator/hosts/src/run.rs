@@ -215,7 +215,7 @@ impl Run<'_> {
                 self.failed.insert(service, error);
                 return Ok(());
             }
-            self.tick_off(&step.action)?;
+            self.note_done(&step.action)?;
             self.outcome.done.push(self.outcome.rest.steps.remove(0));
         }
 
@@ -243,7 +243,7 @@ impl Run<'_> {
 
     /// Records the effects of `action` that no survey shows, such as a requested restart, so that it is not
     /// planned again.
-    fn tick_off(&mut self, action: &Action) -> Result<(), Error> {
+    fn note_done(&mut self, action: &Action) -> Result<(), Error> {
         if let Action::Restart { id, .. } | Action::Install(id) = action {
             self.options.restart.remove(id);
         } else if let Action::Dismiss(id) = action {

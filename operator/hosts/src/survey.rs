@@ -1,7 +1,7 @@
 //! Gathers the facts that the planner needs, from each machine and from the cluster. A survey changes nothing.
 
 use crate::cluster::Cluster;
-use crate::facts::{Facts, Found, State};
+use crate::facts::{Facts, ServiceFacts, State};
 use crate::options::Scope;
 use crate::remote::{ANSWER_TIMEOUT, Login};
 use crate::tools::Tools;
@@ -28,7 +28,7 @@ pub async fn survey(
     failed: &BTreeMap<Service, Error>,
     settle_time: Duration,
 ) -> Facts {
-    let mut answers: BTreeMap<_, Result<Found>> = BTreeMap::new();
+    let mut answers: BTreeMap<_, Result<ServiceFacts>> = BTreeMap::new();
     let mut services = BTreeMap::new();
     // The machines are asked one at a time, because `ssh` may ask the operator about a host key.
     for (service, target) in &goal.targets {
@@ -60,9 +60,14 @@ pub async fn survey(
     }
 }
 
-pub async fn look_at(login: &Login, goal: &Goal, host: &str, service: &Service) -> Result<Found> {
+pub async fn look_at(
+    login: &Login,
+    goal: &Goal,
+    host: &str,
+    service: &Service,
+) -> Result<ServiceFacts> {
     let task = ["survey", &goal.data_dir];
-    Found::parse(
+    ServiceFacts::parse(
         &login
             .task(host, service, &task, &[], ANSWER_TIMEOUT)
             .await?,

@@ -195,7 +195,7 @@ async fn rewrap_shares(
     }
 
     let view = retry(terms.patience, CallError::is_transient, || {
-        View::take(client, &[])
+        View::fetch(client, &[])
     });
     for dispute in view.await?.describe_disputes() {
         console.tell(Event::Warning(&dispute));

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long to wait before the resume for the new nodes to notice that an old node has stopped calling them.
-const FORGETTING_TIME: Duration = Duration::from_secs(30);
+const OLD_NODE_FADE_TIME: Duration = Duration::from_secs(30);
 
 /// How long to wait for a holder that was just started to answer.
 const STARTING_TIME: Duration = Duration::from_secs(30);
@@ -78,7 +78,7 @@ impl<S: Site> Restorer<'_, S> {
         let Self { tools, job, .. } = *self;
         let is_resumed = self.await_leader().await?.is_resumed;
         let look = async || {
-            let view = View::take(&self.client(), &[]).await?;
+            let view = View::fetch(&self.client(), &[]).await?;
             view.require_holders(view.hosts().len()).map(|()| view)
         };
         let view = retry(STARTING_TIME.min(tools.wait), |_| true, look).await?;
@@ -181,7 +181,7 @@ impl<S: Site> Restorer<'_, S> {
                 Ok(_) | Err(_) => Ok(()),
             }
         };
-        let _has_timed_out = retry(FORGETTING_TIME, |()| true, is_alone).await;
+        let _has_timed_out = retry(OLD_NODE_FADE_TIME, |()| true, is_alone).await;
 
         let job = self.job;
         let result = self.tools.resume(&job.goal, &job.resume).await;

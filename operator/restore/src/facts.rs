@@ -20,7 +20,7 @@ pub(crate) struct Facts {
     /// names is listed once, under the first.
     pub hosts: BTreeMap<String, Result<Host>>,
     /// The hosts that answer, but could not be looked at, as when the login or `sudo` is refused.
-    pub on_but_unread: BTreeSet<String>,
+    pub answering_but_unread: BTreeSet<String>,
     /// For each host that is said to be switched off, the cluster whose API answers there nevertheless.
     pub answering: BTreeMap<String, ClusterId>,
     /// The sidecars, by the name of their machine.
@@ -49,7 +49,7 @@ pub(crate) struct Host {
     /// The version of the host's program, if it differs from that of this program.
     pub other_version: Option<String>,
     /// Whether it has a program that is too old for doppelganger protection.
-    pub cannot_hold_keys: bool,
+    pub predates_protection: bool,
     pub is_running: bool,
     /// A revocation list or a master key of its node that the directory lacks.
     pub newer_file: Option<String>,

@@ -18,7 +18,7 @@ pub(crate) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
 
     if !job.goal.is_restore_unfinished
         || job.record.stage >= Stage::Resumed
-        || (facts.has_started && job.record.is_of_script())
+        || (facts.has_started && job.record.was_restored_by_script())
         || facts
             .sidecars
             .values()
@@ -49,7 +49,7 @@ pub(crate) fn plan(job: &Job, facts: &Facts) -> Result<Plan<'static>> {
         }
         let Ok(host) = host else {
             let is_ignored = is_spared || job.record.flags.ignored_disks.contains(name);
-            if facts.on_but_unread.contains(name) && !is_ignored {
+            if facts.answering_but_unread.contains(name) && !is_ignored {
                 return Err(Problem::SwitchedOffHostMayHaveNewNode(name.clone()));
             }
             plan.warnings
@@ -100,11 +100,11 @@ fn add_keys(job: &Job, facts: &Facts, plan: &mut Plan<'_>) {
         .iter()
         .chain(&new)
         .flat_map(|source| source.state.keys());
-    plan.restarted = keys.map(|key| key.public_key).collect();
+    plan.keys_signing_again = keys.map(|key| key.public_key).collect();
     for source in new {
         let deleted = deleted_since(&source.state, &State::default()).into_iter();
         plan.deleted
-            .extend(deleted.filter(|key| plan.restarted.contains(key)));
+            .extend(deleted.filter(|key| plan.keys_signing_again.contains(key)));
     }
 }
 
@@ -113,11 +113,11 @@ pub(crate) fn marked_folders<'a>(job: &Job, host: &'a Host) -> impl Iterator<Ite
     let attempts = job.attempts();
     // The restore script of 0.4.0 marked no folders, and kept no record of earlier directories. After it,
     // unmarked folders count too.
-    let is_of_script = job.record.earlier.is_empty() && host.installed.node.is_none();
+    let was_restored_by_script = job.record.earlier.is_empty() && host.installed.node.is_none();
     host.set_aside.iter().filter(move |folder| {
         folder
             .successor
-            .map_or(is_of_script, |id| attempts.contains(&id))
+            .map_or(was_restored_by_script, |id| attempts.contains(&id))
     })
 }
 

@@ -4,7 +4,7 @@
 use crate::facts::{Disk, Files, Folder, Host, Sidecar};
 use crate::job::Job;
 use crate::plan::Plan;
-use crate::site::{ByHand, FirstNodeReport, SUCCESSOR, Site};
+use crate::site::{FirstNodeReport, SUCCESSOR, Site, StartCommand};
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::{bail, file, host};
 use consigner_directory::goal::{LOCALHOST, NODE_SETTINGS, PROFILE, Service, Target};
@@ -12,7 +12,7 @@ use consigner_directory::restore_record::PREDECESSORS_FILE;
 use consigner_directory::{batch, checksum};
 use consigner_hosts::Tools;
 use consigner_hosts::act::{Actor, seal_spare_copies};
-use consigner_hosts::facts::{Facts, Found, State};
+use consigner_hosts::facts::{Facts, ServiceFacts, State};
 use consigner_hosts::plan::{Action, Step};
 use consigner_hosts::remote::{Lock, Login, OLD_FILES, RESTORE_FILES as WORK, TASK_TIMEOUT};
 use consigner_hosts::survey::look_at;
@@ -34,7 +34,7 @@ pub(crate) struct Machines<'a> {
     tools: &'a Tools,
     job: &'a Job,
     /// The login for hosts that are said to be switched off. It sends no password, because they may be compromised.
-    wary: &'a Login,
+    passwordless: &'a Login,
     /// The first name under which each machine has answered.
     names: BTreeMap<String, String>,
     /// The lock of each host, or `None` where another run has it.
@@ -45,11 +45,11 @@ pub(crate) struct Machines<'a> {
 }
 
 impl<'a> Machines<'a> {
-    pub fn new(tools: &'a Tools, job: &'a Job, wary: &'a Login) -> Self {
+    pub fn new(tools: &'a Tools, job: &'a Job, passwordless: &'a Login) -> Self {
         Self {
             tools,
             job,
-            wary,
+            passwordless,
             names: BTreeMap::new(),
             locks: BTreeMap::new(),
             silent: BTreeMap::new(),
@@ -59,7 +59,7 @@ impl<'a> Machines<'a> {
 
     fn login(&self, host: &str) -> &'a Login {
         if self.job.switched_off.contains(host) {
-            self.wary
+            self.passwordless
         } else {
             &self.tools.login
         }
@@ -110,7 +110,7 @@ impl<'a> Machines<'a> {
         if has_logged_in || (is_switched_off && login.is_greeted_by(host).await) {
             self.answered.insert(host.to_owned());
         }
-        let mut data = Found::parse(&answer?)?;
+        let mut data = ServiceFacts::parse(&answer?)?;
         let first_name = self.names.entry(data.text("machine").to_owned());
         if first_name.or_insert_with(|| host.to_owned()) != host {
             return Ok(None);
@@ -118,7 +118,7 @@ impl<'a> Machines<'a> {
         if !is_switched_off && !self.locks.contains_key(host) {
             self.locks.insert(host.to_owned(), login.lock(host).await?);
             // Survey again, because the run that held the lock before may have changed the host.
-            data = Found::parse(&login.survey_data(&job.goal, host).await?)?;
+            data = ServiceFacts::parse(&login.survey_data(&job.goal, host).await?)?;
         }
 
         let node = Service::Node(job.first().id);
@@ -154,7 +154,7 @@ impl<'a> Machines<'a> {
             other_version: Some(service.version.clone()).filter(|version| {
                 !version.is_empty() && !version.starts_with(env!("CARGO_PKG_VERSION"))
             }),
-            cannot_hold_keys: service.cannot_hold_keys,
+            predates_protection: service.predates_protection,
             is_running: service.state == State::Running,
             newer_file: newer_file(&job.goal.targets[&node], &service).filter(|_| is_old),
             installed,
@@ -288,7 +288,7 @@ impl Site for Machines<'_> {
             &Service::Node(first),
         )
         .await?;
-        let settings = (self.job.goal).settings_for_program(first, found.cannot_hold_keys);
+        let settings = (self.job.goal).settings_for_program(first, found.predates_protection);
         files.insert(config.clone(), settings);
         files.insert(
             format!("node/{PREDECESSORS_FILE}"),
@@ -344,11 +344,11 @@ impl Site for Machines<'_> {
             .map(drop)
     }
 
-    async fn install(&self, id: u64) -> Result<ByHand> {
+    async fn install(&self, id: u64) -> Result<StartCommand> {
         self.take(id, Action::Install(id)).await.map(|()| None)
     }
 
-    async fn start(&self, host: &str) -> Result<ByHand> {
+    async fn start(&self, host: &str) -> Result<StartCommand> {
         let node = Service::Node(self.job.first().id);
         for task in ["enable", "restart"] {
             self.tools
@@ -368,7 +368,7 @@ impl Site for Machines<'_> {
     }
 }
 
-fn newer_file(target: &Target, found: &Found) -> Option<String> {
+fn newer_file(target: &Target, found: &ServiceFacts) -> Option<String> {
     let is_newer = |name: &&String| {
         if ["tls/api-crl.pem", "tls/peer-crl.pem"].contains(&name.as_str()) {
             return last_issued(found.text(name).as_bytes())

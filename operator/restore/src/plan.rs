@@ -38,7 +38,7 @@ pub struct Plan<'a> {
     /// The keys that the new cluster must not have.
     pub deleted: BTreeSet<PublicKey>,
     /// The keys that sign again if the restore is taken back.
-    pub restarted: BTreeSet<PublicKey>,
+    pub keys_signing_again: BTreeSet<PublicKey>,
     pub(crate) backup: Option<&'a Backup>,
     pub(crate) disks: Vec<&'a Disk>,
 }
@@ -48,13 +48,13 @@ pub(crate) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>, Vec<P
     planner.check_for_rivals().map_err(|rival| vec![rival])?;
     planner.clear_hosts()?;
     let first_node = if planner.has_new_node(job.first().id) {
-        planner.go_on()
+        planner.check_restored_first_node()
     } else {
         planner.restore_first_node()
     };
     first_node.map_err(|problem| vec![problem])?;
     planner.complete_cluster();
-    planner.spare_running_cluster();
+    planner.guard_running_cluster();
     Ok(planner.plan)
 }
 
@@ -273,7 +273,7 @@ impl<'a> Planner<'a> {
                     .disks()
                     .any(|disk| job.replaced().contains(&disk.owner.cluster)),
             },
-            Err(_) if self.facts.on_but_unread.contains(name) => Sight::Unreadable,
+            Err(_) if self.facts.answering_but_unread.contains(name) => Sight::Unreadable,
             Err(_) => Sight::Silent,
         };
         sight.skips_disk(job.record.flags.ignored_disks.contains(name))
@@ -417,7 +417,7 @@ impl<'a> Planner<'a> {
 
     /// Requires a permission of its own to replace a cluster that may still be signing. `--yes` is not enough,
     /// because it is given by habit, and in rehearsals.
-    fn spare_running_cluster(&mut self) {
+    fn guard_running_cluster(&mut self) {
         let Self { job, facts, .. } = *self;
         // Once the new cluster signs, nothing may delay stopping the old one.
         let is_resumed = job.record.stage >= Stage::Resumed
@@ -480,7 +480,7 @@ impl<'a> Planner<'a> {
 
     /// Continues a restore whose first node exists. That node's sources are fixed, so a run that names others
     /// is refused.
-    fn go_on(&mut self) -> Result<()> {
+    fn check_restored_first_node(&mut self) -> Result<()> {
         let job = self.job;
         if !self.facts.has_started {
             return Err(Problem::RestoredByAnotherCopy);
@@ -681,7 +681,7 @@ impl<'a> Planner<'a> {
         let is_protected = job.goal.protection == Protection::On
             && !nodes().any(|node| {
                 self.host_of(node.id)
-                    .is_some_and(|host| host.cannot_hold_keys)
+                    .is_some_and(|host| host.predates_protection)
             });
 
         let new_hosts: Vec<_> = nodes().map(|node| host::of(&node.peer_addr)).collect();

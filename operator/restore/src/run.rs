@@ -177,7 +177,7 @@ impl<'a, S: Site> Run<'a, S> {
             } else {
                 plan::plan(job, &facts)
             };
-            let mut plan = plan.map_err(|problems| self.refuse(problems, &facts))?;
+            let mut plan = plan.map_err(|problems| self.refuse_after_survey(problems, &facts))?;
             self.remember(&facts, &plan)?;
             if facts.has_started {
                 deleted.clone_from(&plan.deleted);
@@ -187,7 +187,7 @@ impl<'a, S: Site> Run<'a, S> {
                 self.restorer
                     .check_are_absent(&plan.deleted)
                     .await
-                    .map_err(|problem| self.refuse(vec![problem], &facts))?;
+                    .map_err(|problem| self.refuse_after_survey(vec![problem], &facts))?;
             }
 
             let is_approved =
@@ -308,7 +308,7 @@ impl<'a, S: Site> Run<'a, S> {
     }
 
     /// Builds a refusal after a survey. What the survey has revealed is still saved and reported.
-    fn refuse(&self, mut problems: Vec<Problem>, facts: &Facts) -> Stop {
+    fn refuse_after_survey(&self, mut problems: Vec<Problem>, facts: &Facts) -> Stop {
         let seen = plan::despite_refusal(self.restorer.job, facts);
         let unsaved = self.remember(facts, &seen).err();
 

@@ -37,7 +37,7 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
                 && let Some(host) = examine(site, job, &name).await.transpose()
             {
                 if host.is_err() && site.has_answered(&name) {
-                    facts.on_but_unread.insert(name.clone());
+                    facts.answering_but_unread.insert(name.clone());
                 }
                 facts.hosts.insert(name, host);
             }
@@ -70,7 +70,7 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
     }
     facts.progress = progress(tools, job).await.ok();
     if facts.progress.is_some() {
-        let view = View::take(&tools.client.only(&job.first().url), &[]).await;
+        let view = View::fetch(&tools.client.only(&job.first().url), &[]).await;
         facts.keys = view.ok().map(|view| view.select(KeyView::may_sign_here));
     }
     Ok(facts)

@@ -384,7 +384,7 @@ fn only_a_restore_that_has_never_signed_goes_back_and_only_where_it_has_been() {
     assert_has!(refusal(&job, &silent), Problem::NewNodeNotChecked { host, .. } if host == "a");
     job.switched_off.insert("a".to_owned());
     assert_eq!(go_back::plan(&job, &silent).err(), None);
-    silent.on_but_unread.insert("a".to_owned());
+    silent.answering_but_unread.insert("a".to_owned());
     assert_has!(refusal(&job, &silent), Problem::SwitchedOffHostMayHaveNewNode(host) if host == "a");
     job.switched_off.clear();
     assert_has!(
@@ -734,7 +734,7 @@ fn a_host_whose_sudo_wants_a_password_is_not_switched_off() {
     let mut job = job();
     job.switched_off.insert("b".to_owned());
     let mut facts = facts(host(OLD, 1), None);
-    facts.on_but_unread.insert("b".to_owned());
+    facts.answering_but_unread.insert("b".to_owned());
     assert_has!(refusal(&job, &facts), Problem::SwitchedOffHostAnswers(host) if host == "b");
     let left = plan::review(&job, &facts).left;
     assert_eq!(left, [Problem::SwitchedOffHostAnswers("b".to_owned())]);
@@ -756,7 +756,7 @@ fn a_host_whose_disk_was_missing_is_not_among_the_sources() {
 fn reason_to_wait(
     old_is_protected: bool,
     new: Protection,
-    cannot_hold_keys: bool,
+    predates_protection: bool,
 ) -> Option<Problem> {
     let mut job = job();
     job.goal.protection = new;
@@ -764,7 +764,7 @@ fn reason_to_wait(
     job.switched_off.insert("b".to_owned());
 
     let mut survivor = host(OLD, 1);
-    survivor.cannot_hold_keys = cannot_hold_keys;
+    survivor.predates_protection = predates_protection;
     let disk = survivor.installed.disk.as_mut().unwrap();
     let source = disk.content.as_mut().unwrap().as_mut().unwrap();
     source.state.apply(&CommandBatch {
@@ -784,13 +784,13 @@ fn reason_to_wait(
 #[test]
 fn the_operator_resumes_beside_lost_nodes_unless_both_clusters_hold_their_keys() {
     assert_eq!(reason_to_wait(true, Protection::On, false), None);
-    for (old_is_protected, new, cannot_hold_keys) in [
+    for (old_is_protected, new, predates_protection) in [
         (false, Protection::On, false),
         (true, Protection::Off, false),
         (true, Protection::Unchosen, false),
         (true, Protection::On, true),
     ] {
-        let reason = reason_to_wait(old_is_protected, new, cannot_hold_keys).unwrap();
+        let reason = reason_to_wait(old_is_protected, new, predates_protection).unwrap();
         assert_eq!(
             reason,
             Problem::UnprotectedFromLostNodes(vec!["b:1".to_owned(), "c:1".to_owned()])

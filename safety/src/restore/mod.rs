@@ -26,7 +26,7 @@ pub const fn loses_key(is_restored: bool, deletions: u64, deletions_of_any_sourc
     !is_restored && deletions >= deletions_of_any_source
 }
 
-/// Whether the `running` nodes may be signing, so that only an order of its own lets a restore stop
+/// Whether the `running` nodes may be signing, so that only a flag of its own lets a restore stop
 /// them. One that is none of the known `members` shows that those are outdated, and prove nothing.
 pub fn may_have_quorum(members: &BTreeSet<u64>, running: &BTreeSet<u64>) -> bool {
     has_majority(members, running) || !running.is_subset(members)

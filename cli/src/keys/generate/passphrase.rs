@@ -212,7 +212,7 @@ impl EarlierKeys<'_> {
             let client = access
                 .admin_client()
                 .map_err(|error| Error::new(error.to_string()))?;
-            let view = View::take(&client, &[])
+            let view = View::fetch(&client, &[])
                 .await
                 .context("cannot list the cluster's keys")?;
             known.extend(view.keys().keys().filter(|key| view.entry(key).is_some()));

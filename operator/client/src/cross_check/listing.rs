@@ -53,7 +53,7 @@ pub struct ListingEndpoint {
 }
 
 impl KeyList {
-    pub async fn take(client: &ClusterClient) -> Self {
+    pub async fn fetch(client: &ClusterClient) -> Self {
         let mut list = Self::default();
         let mut merged = BTreeMap::new();
         for (url, result) in client.ask_each(keys::list).await {
@@ -84,7 +84,7 @@ impl KeyList {
 
     async fn check(&mut self, client: &ClusterClient) -> Result<(), CallError> {
         if client.has_threshold_keys() {
-            let view = View::take(client, &[]).await?;
+            let view = View::fetch(client, &[]).await?;
             self.keep_to(&view);
             if !view.is_forbidden() {
                 self.doubts = view.doubts();

@@ -34,7 +34,7 @@ pub struct ListedHost<'a> {
 impl View {
     /// Reads the log's keys and, with threshold keys, the holders' reports on every key that the log or a
     /// holder lists. The holders are also asked about the `named` keys.
-    pub async fn take(client: &ClusterClient, named: &[PublicKey]) -> Result<Self, CallError> {
+    pub async fn fetch(client: &ClusterClient, named: &[PublicKey]) -> Result<Self, CallError> {
         let Some(holders) = client.holders()? else {
             let entries = keys::list(client).await?.into_iter();
             let logged = LoggedKeys {

@@ -49,7 +49,7 @@ pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec
     let has_strays = ClusterHealth::of(status)
         .holders
         .is_some_and(|holder| holder.has_strays);
-    match View::take(client, &[]).await {
+    match View::fetch(client, &[]).await {
         Ok(view) if view.is_forbidden() => vec![unchecked(
             Level::Notice,
             "This certificate may not ask them".to_owned(),

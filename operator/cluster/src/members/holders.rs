@@ -41,7 +41,7 @@ enum TooFewHolders {
 /// repair does the same.
 pub(super) async fn pass_on_deletions(client: &ClusterClient, notify: Notify<'_>) {
     let passing =
-        async { Result::<()>::Ok(View::take(client, &[]).await?.pass_on_deletions().await?) };
+        async { Result::<()>::Ok(View::fetch(client, &[]).await?.pass_on_deletions().await?) };
     if client.has_threshold_keys()
         && let Err(error) = passing.await
     {
@@ -63,7 +63,7 @@ pub(super) async fn check_enough_remain(
         return Ok(());
     }
 
-    let view = retry(wait, CallError::is_transient, || View::take(client, &[])).await?;
+    let view = retry(wait, CallError::is_transient, || View::fetch(client, &[])).await?;
     let doubts = view
         .doubts()
         .iter()

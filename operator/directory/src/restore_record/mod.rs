@@ -138,7 +138,7 @@ impl Record {
 
     /// Whether the script of 0.4.0 restored the first node. Meaningful only once that node has started. The
     /// script set the floor at once, and recorded no backup.
-    pub const fn is_of_script(&self) -> bool {
+    pub const fn was_restored_by_script(&self) -> bool {
         self.backup.is_none()
     }
 

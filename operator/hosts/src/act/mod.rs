@@ -7,10 +7,10 @@ mod secrets;
 pub use secrets::seal_spare_copies;
 
 use crate::cluster::Cluster;
-use crate::facts::{Facts, Found, State};
+use crate::facts::{Facts, ServiceFacts, State};
 use crate::findings::Remark;
 use crate::options::Options;
-use crate::plan::sealing::{Keeping, key_files, why_stuck};
+use crate::plan::sealing::{KeyStorage, describe_broken_tpm, key_files};
 use crate::plan::{Action, Delivery, Step};
 use crate::remote::{LONG_TASK_TIMEOUT, TASK_TIMEOUT};
 use crate::survey::look_at;
@@ -78,7 +78,7 @@ impl Actor<'_> {
             }
             Action::Remove(id) => {
                 self.await_cluster(|cluster| {
-                    self.relevant(cluster)
+                    self.capacity_to_keep(cluster)
                         .without(*id)
                         .map(drop)
                         .map_err(Error::from)
@@ -145,7 +145,7 @@ impl Actor<'_> {
         // Ask for the join token first, so that the old node keeps running if the cluster refuses the new id.
         self.tools.make_token(self.goal, id).await?;
         self.await_cluster(|cluster| {
-            self.relevant(cluster)
+            self.capacity_to_keep(cluster)
                 .may_stop(former.as_slice())
                 .context(NOT_SPARE)
         })
@@ -161,10 +161,10 @@ impl Actor<'_> {
         // Look at the host again. Testing the TPM needs the program, which may have been installed since the
         // plan was made.
         let found = look_at(&self.tools.login, self.goal, host, node).await?;
-        let sealed = match Keeping::of(&found) {
-            Keeping::Sealed => key_files(self.goal, id, &found),
-            Keeping::Plain => Vec::new(),
-            Keeping::Stuck => bail!("{}", why_stuck()),
+        let sealed = match KeyStorage::of(&found) {
+            KeyStorage::Sealed => key_files(self.goal, id, &found),
+            KeyStorage::Plain => Vec::new(),
+            KeyStorage::BrokenTpm => bail!("{}", describe_broken_tpm()),
         };
 
         let token = if self.goal.node(id).is_some_and(|node| node.joins) {
@@ -175,7 +175,9 @@ impl Actor<'_> {
         };
 
         let mut files = self.contents(node, self.goal.targets[node].files.keys());
-        let settings = self.goal.settings_for_program(id, found.cannot_hold_keys);
+        let settings = self
+            .goal
+            .settings_for_program(id, found.predates_protection);
         files.retain(|(name, _)| *name != NODE_SETTINGS);
         files.push((NODE_SETTINGS, &settings));
         files.extend(token.as_ref().map(|token| (JOIN_TOKEN, token.as_slice())));
@@ -278,7 +280,7 @@ impl Actor<'_> {
 
     /// The capacity that a change of members must preserve. It omits the holders if the operator allows too few
     /// of them.
-    fn relevant(&self, cluster: &Cluster) -> Capacity {
+    fn capacity_to_keep(&self, cluster: &Cluster) -> Capacity {
         let mut capacity = cluster.capacity.clone();
         if self.options.allow_too_few_holders {
             capacity.splits.clear();
@@ -286,7 +288,7 @@ impl Actor<'_> {
         capacity
     }
 
-    fn found(&self, service: &Service) -> Result<&Found> {
+    fn found(&self, service: &Service) -> Result<&ServiceFacts> {
         self.facts.services[service].as_ref().map_err(Error::clone)
     }
 

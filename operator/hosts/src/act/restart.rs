@@ -7,7 +7,7 @@
 use super::{Actor, NOT_SPARE, seal_spare_copies};
 use crate::cluster::Cluster;
 use crate::facts::State;
-use crate::plan::sealing::Keeping;
+use crate::plan::sealing::KeyStorage;
 use crate::plan::{Delivery, Waiver};
 use crate::survey::look_at;
 use consigner_base::bail;
@@ -44,15 +44,15 @@ impl Actor<'_> {
 
         // The accepted settings depend on the installed program, which an earlier step may have replaced since
         // the plan was made.
-        let cannot_hold_keys = if self.options.package.is_some() {
+        let predates_protection = if self.options.package.is_some() {
             let host = self.goal.host_of(id);
             let now = look_at(&self.tools.login, self.goal, host, node).await?;
-            now.cannot_hold_keys
+            now.predates_protection
         } else {
-            found.cannot_hold_keys
+            found.predates_protection
         };
-        let settings = self.goal.settings_for_program(id, cannot_hold_keys);
-        if cannot_hold_keys != found.cannot_hold_keys || delivery.has(NODE_SETTINGS) {
+        let settings = self.goal.settings_for_program(id, predates_protection);
+        if predates_protection != found.predates_protection || delivery.has(NODE_SETTINGS) {
             files.retain(|(name, _)| *name != NODE_SETTINGS);
             files.push((NODE_SETTINGS, &settings));
         }
@@ -73,7 +73,7 @@ impl Actor<'_> {
                 let both = has_new_program || with_keyholder;
                 let Err(error) = self.restart_and_wait(id, both, &before).await else {
                     self.end_trial(node, "confirm", with_keyholder).await?;
-                    if Keeping::of(found) != Keeping::Sealed {
+                    if KeyStorage::of(found) != KeyStorage::Sealed {
                         return Ok(());
                     }
                     let host = self.goal.host_of(id);
@@ -173,7 +173,7 @@ impl Actor<'_> {
         self.task(&Service::Node(id), &task).await?;
 
         let is_back = |now: &Cluster| {
-            if !now.has_back(id, &before.cluster) {
+            if !now.is_back(id, &before.cluster) {
                 bail!("{}", now.trouble(id));
             }
             Ok(())

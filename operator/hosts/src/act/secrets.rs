@@ -3,7 +3,7 @@
 //! Earlier steps may have moved the files, so these steps survey the host again and do not rely on the plan's facts.
 
 use super::{Actor, Entry, pack};
-use crate::facts::Found;
+use crate::facts::ServiceFacts;
 use crate::findings::Remark;
 use crate::plan::Delivery;
 use crate::plan::erasure::Erasure;
@@ -61,7 +61,7 @@ impl Actor<'_> {
     }
 
     /// Whether this restart or an interrupted one changes the keyholder's key.
-    pub(super) fn changes_keyholder(found: &Found, delivery: &Delivery) -> bool {
+    pub(super) fn changes_keyholder(found: &ServiceFacts, delivery: &Delivery) -> bool {
         let former = format!("{KEYHOLDER_FOLDER}/.former/");
         delivery.keyholder_key.is_some()
             || found.stored.keys().any(|path| path.starts_with(&former))
@@ -75,7 +75,7 @@ impl Actor<'_> {
             if cluster.leader.is_none() || cluster.members.contains_key(&id) {
                 bail!("the cluster does not confirm that node {id} has left");
             }
-            let signs = self.relevant(cluster).may_stop(&[]);
+            let signs = self.capacity_to_keep(cluster).may_stop(&[]);
             signs.context("the other nodes do not sign with every key")
         })
         .await?;
@@ -99,11 +99,11 @@ impl Actor<'_> {
     /// Stops the node and erases its secrets. Returns the files that were kept because they may be the only copy.
     async fn erase_files(&self, id: u64, host: &str) -> Result<Vec<String>> {
         let goal = self.goal;
-        let wary = self.tools.login.without_password();
+        let passwordless = self.tools.login.without_password();
         let login = if goal.has_node_on(host) {
             &self.tools.login
         } else {
-            &wary
+            &passwordless
         };
 
         let look = async || -> Result<Erasure> {

@@ -2,14 +2,14 @@
 
 use super::guards::common_name;
 use super::{Action, Planner};
-use crate::facts::{Found, State};
+use crate::facts::{ServiceFacts, State};
 use crate::findings::{BackupObstacle, Remark};
 use consigner_directory::goal::{BACKUP_PASSPHRASE, Service, Target};
 
 impl Planner<'_> {
     /// Whether the directory's backup timer may take over the timer's folder. It may if the folder is unused,
     /// or was set up by this directory for an administrator who has since been retired.
-    pub(super) fn is_free_for_timer(&self, service: &Service, found: &Found) -> bool {
+    pub(super) fn is_free_for_timer(&self, service: &Service, found: &ServiceFacts) -> bool {
         if !found.has("cert.pem") {
             return found
                 .cluster_of_client(service)
@@ -67,7 +67,7 @@ impl Planner<'_> {
     }
 }
 
-fn obstacle_to_backups(target: &Target, found: &Found) -> Option<BackupObstacle> {
+fn obstacle_to_backups(target: &Target, found: &ServiceFacts) -> Option<BackupObstacle> {
     if found.program.is_none() {
         return Some(BackupObstacle::NoPackage);
     }

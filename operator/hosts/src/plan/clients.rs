@@ -2,7 +2,7 @@
 
 use super::files::Differences;
 use super::{Action, Planner};
-use crate::facts::{Found, State};
+use crate::facts::{ServiceFacts, State};
 use crate::findings::Remark;
 use crate::options::Scope;
 use consigner_directory::goal::{BALANCER_SETTINGS, PROFILE, STARTED_FOR, Service, Target};
@@ -57,7 +57,7 @@ impl Planner<'_> {
         }
     }
 
-    pub(super) fn copy_files(&mut self, service: &Service, found: &Found) {
+    pub(super) fn copy_files(&mut self, service: &Service, found: &ServiceFacts) {
         let target = &self.goal.targets[service];
         let delivery = if let Service::Node(id) = service {
             self.differences(*id, found).at_once
@@ -71,7 +71,7 @@ impl Planner<'_> {
         }
     }
 
-    fn update_sidecar(&mut self, service: &Service, target: &Target, found: &Found) {
+    fn update_sidecar(&mut self, service: &Service, target: &Target, found: &ServiceFacts) {
         let host = &target.host;
         if found.program.is_none() && self.options.package.is_none() {
             self.plan.misses_files = true;
@@ -106,7 +106,7 @@ impl Planner<'_> {
         }
     }
 
-    fn update_balancer(&mut self, target: &Target, found: &Found) {
+    fn update_balancer(&mut self, target: &Target, found: &ServiceFacts) {
         let host = &target.host;
         if found.program.is_none() {
             return self.plan.left.push(Remark::NoHaproxy);

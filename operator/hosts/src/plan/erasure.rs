@@ -4,7 +4,7 @@
 //! cluster's history, and any file that the directory does not have.
 
 use super::sealing::has_key_name;
-use crate::facts::Found;
+use crate::facts::ServiceFacts;
 use crate::remote::{OLD_FILES, RESTORE_FILES};
 use consigner_base::tpm;
 use consigner_directory::goal::{Goal, KEYHOLDER_FOLDER, NODE_FOLDER, NODE_SETTINGS};
@@ -45,7 +45,7 @@ enum Fate {
 }
 
 impl Erasure {
-    pub fn of(goal: &Goal, id: u64, found: &Found) -> Self {
+    pub fn of(goal: &Goal, id: u64, found: &ServiceFacts) -> Self {
         let mut erasure = Self {
             is_installed: found.occupant(&goal.cluster, id) == Occupant::Node(id),
             ..Self::default()
@@ -60,7 +60,7 @@ impl Erasure {
         erasure
     }
 
-    fn add_installed(&mut self, goal: &Goal, found: &Found, path: &str) {
+    fn add_installed(&mut self, goal: &Goal, found: &ServiceFacts, path: &str) {
         let places = [
             (NODE_FOLDER, Part::Config),
             (KEYHOLDER_FOLDER, Part::Config),
@@ -78,7 +78,7 @@ impl Erasure {
     }
 
     /// Decides on a file of a node that was set aside. `rest` is its path within `OLD_FILES`.
-    fn add_former(&mut self, goal: &Goal, found: &Found, path: &str, rest: &str) {
+    fn add_former(&mut self, goal: &Goal, found: &ServiceFacts, path: &str, rest: &str) {
         let Some((folder, part, name)) = split_former(rest) else {
             return;
         };
@@ -113,7 +113,7 @@ impl Erasure {
     }
 }
 
-fn fate(goal: &Goal, found: &Found, path: &str, name: &str, part: Part) -> Fate {
+fn fate(goal: &Goal, found: &ServiceFacts, path: &str, name: &str, part: Part) -> Fate {
     let content = &found.stored[path];
     if part == Part::Keyholder || goal.master_key(content).is_some() {
         return Fate::Erased;

@@ -4,7 +4,7 @@
 //! either at once or with a restart.
 
 use super::Delivery;
-use crate::facts::Found;
+use crate::facts::ServiceFacts;
 use consigner_directory::goal::{FileKind, NODE_SETTINGS, Target};
 use consigner_directory::settings::{self, exits, protection};
 
@@ -15,7 +15,7 @@ pub(super) struct Differences {
 }
 
 impl Differences {
-    pub fn between(target: &Target, found: &Found) -> Self {
+    pub fn between(target: &Target, found: &ServiceFacts) -> Self {
         let mut differences = Self::default();
         for (name, file) in &target.files {
             let awaits_reload = found.awaits_reload && file.kind == FileKind::Reloaded;
@@ -61,7 +61,7 @@ impl Differences {
         }
     }
 
-    fn compare_settings(&mut self, wanted: &str, found: &Found) {
+    fn compare_settings(&mut self, wanted: &str, found: &ServiceFacts) {
         let installed = found.text(NODE_SETTINGS);
         let reloads_exits = !found.version.starts_with("0.3.") && !found.runs_old_program;
 

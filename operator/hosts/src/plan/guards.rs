@@ -3,7 +3,7 @@
 //! An outdated copy could bring back a revoked certificate, or take away a master key.
 
 use super::Planner;
-use crate::facts::Found;
+use crate::facts::ServiceFacts;
 use crate::findings::{Evidence, Refusal};
 use consigner_base::pem;
 use consigner_directory::goal::{MASTER_KEY, Protection, Service, Target};
@@ -62,7 +62,7 @@ impl Planner<'_> {
 
     /// Whether a sidecar, HAProxy or the timer was given its files by this directory, or by the one
     /// that it was restored from.
-    pub(super) fn is_ours(&self, service: &Service, target: &Target, found: &Found) -> bool {
+    pub(super) fn is_ours(&self, service: &Service, target: &Target, found: &ServiceFacts) -> bool {
         if let Service::BackupTimer(admin) = service
             && common_name(found.text("cert.pem")).as_ref() != Some(admin)
         {
@@ -88,7 +88,7 @@ impl Planner<'_> {
         &self,
         service: &Service,
         target: &Target,
-        found: &Found,
+        found: &ServiceFacts,
     ) -> Result<(), Refusal> {
         let ours = &self.goal.cluster;
         let revisions = &self.goal.revisions;
@@ -120,9 +120,9 @@ impl Planner<'_> {
         }
     }
 
-    fn check_node(&self, id: u64, target: &Target, found: &Found) -> Result<(), Refusal> {
+    fn check_node(&self, id: u64, target: &Target, found: &ServiceFacts) -> Result<(), Refusal> {
         match self.occupant(id) {
-            Occupant::Stranger => Err(Refusal::ForeignNode {
+            Occupant::ForeignNode => Err(Refusal::ForeignNode {
                 node: id,
                 cluster: found.node().map(|(cluster, _)| cluster),
             }),
@@ -141,7 +141,7 @@ impl Planner<'_> {
         &self,
         service: &Service,
         target: &Target,
-        found: &Found,
+        found: &ServiceFacts,
     ) -> Result<(), Refusal> {
         let key = service.own_file("key.pem");
         let is_taken = found.has(&key) && !found.has_content(&key, b"");
@@ -151,7 +151,7 @@ impl Planner<'_> {
         Err(Refusal::ForeignClient(service.clone()))
     }
 
-    fn check_program(&self, service: &Service, found: &Found) -> Result<(), Refusal> {
+    fn check_program(&self, service: &Service, found: &ServiceFacts) -> Result<(), Refusal> {
         let is_upgraded =
             matches!(service, Service::Node(_) | Service::Sidecar(_)) && self.needs_package(found);
         match &found.program {
@@ -168,7 +168,7 @@ impl Planner<'_> {
 
 /// Finds a certificate or a revocation list on the machine that was issued after the directory's. A machine
 /// that was set up without `apply` records no revision, so these dates are the only evidence there.
-fn newer_file<'a>(target: &Target, found: &'a Found) -> Option<&'a String> {
+fn newer_file<'a>(target: &Target, found: &'a ServiceFacts) -> Option<&'a String> {
     found.texts.keys().find(|name| {
         let installed = last_issued(found.text(name).as_bytes());
         match target.files.get(*name) {
@@ -181,7 +181,7 @@ fn newer_file<'a>(target: &Target, found: &'a Found) -> Option<&'a String> {
     })
 }
 
-fn has_other_master_key(target: &Target, found: &Found) -> bool {
+fn has_other_master_key(target: &Target, found: &ServiceFacts) -> bool {
     target.files.get(MASTER_KEY).is_some_and(|key| {
         found.has(MASTER_KEY)
             && !found.has_content(MASTER_KEY, &key.content)

@@ -47,7 +47,7 @@ impl Planner<'_> {
         for (node, founder) in goal.nodes.iter().zip(founders) {
             let needs_install = if founder == Founder::Waiting {
                 self.found(node.id)
-                    .is_some_and(|found| self.has_news(node.id, found))
+                    .is_some_and(|found| self.has_changes(node.id, found))
             } else {
                 // A silent node may belong to the cluster that an interrupted run has formed.
                 goal.formation != Formation::Forming
@@ -119,7 +119,7 @@ impl Planner<'_> {
                 continue;
             };
             self.capacity.voters.insert(node.id);
-            if let Err(shortfall) = self.let_go(old) {
+            if let Err(shortfall) = self.drop_from_capacity(old) {
                 return Err(Refusal::NeededNode {
                     node: old,
                     shortfall,
@@ -306,7 +306,7 @@ impl Planner<'_> {
     }
 
     fn remove(&mut self, id: u64) -> Result<(), Refusal> {
-        if let Err(shortfall) = self.let_go(id) {
+        if let Err(shortfall) = self.drop_from_capacity(id) {
             return Err(Refusal::NeededNode {
                 node: id,
                 shortfall,
@@ -317,7 +317,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn let_go(&mut self, id: u64) -> Result<(), Shortfall> {
+    fn drop_from_capacity(&mut self, id: u64) -> Result<(), Shortfall> {
         if self.options.allow_too_few_holders {
             self.capacity.splits.clear();
         }

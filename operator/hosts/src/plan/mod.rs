@@ -18,7 +18,7 @@ mod tests;
 pub use step::Step;
 pub use step::{Action, Delivery, Waiver};
 
-use crate::facts::{Facts, Found};
+use crate::facts::{Facts, ServiceFacts};
 use crate::findings::{Refusal, Remark};
 use crate::options::{Options, Scope};
 use consigner_directory::goal::{Goal, Service, Target};
@@ -41,7 +41,7 @@ pub struct Plan {
 
 /// Marks the refusal of a change of members as one that still allows handing out files, because such a change
 /// must not hold up a revocation.
-fn offer_files(refusal: Refusal) -> Refusal {
+fn as_waiting_change(refusal: Refusal) -> Refusal {
     if refusal == Refusal::NoKeystores {
         return refusal;
     }
@@ -57,13 +57,13 @@ pub fn plan(goal: &Goal, options: &Options, facts: &Facts) -> Result<Plan, Refus
 
     if !planner.form_cluster()? {
         planner.mend_failing_nodes();
-        planner.admit_nodes().map_err(offer_files)?;
+        planner.admit_nodes().map_err(as_waiting_change)?;
     }
     // The clients learn of new nodes before the old ones go, and a node leaves before it is revoked.
     planner.update_clients();
-    planner.remove_nodes().map_err(offer_files)?;
+    planner.remove_nodes().map_err(as_waiting_change)?;
     planner.update_nodes();
-    planner.repair_keys().map_err(offer_files)?;
+    planner.repair_keys().map_err(as_waiting_change)?;
     planner.erase_nodes();
     planner.restart_nodes();
     planner.upgrade_sidecars();
@@ -106,7 +106,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn found(&self, id: u64) -> Option<&'a Found> {
+    fn found(&self, id: u64) -> Option<&'a ServiceFacts> {
         self.facts.services[&Service::Node(id)].as_ref().ok()
     }
 
@@ -118,7 +118,7 @@ impl<'a> Planner<'a> {
 
     /// The services whose machines have answered. Backup timers and optional services count only if they belong
     /// to this directory.
-    fn reached(&self) -> Vec<(&'a Service, &'a Target, &'a Found)> {
+    fn reached(&self) -> Vec<(&'a Service, &'a Target, &'a ServiceFacts)> {
         let reached = self.goal.targets.iter().filter_map(|(service, target)| {
             let found = self.facts.services[service].as_ref().ok()?;
             let may_be_foreign = target.is_optional || matches!(service, Service::BackupTimer(_));
@@ -155,7 +155,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn needs_package(&self, found: &Found) -> bool {
+    fn needs_package(&self, found: &ServiceFacts) -> bool {
         self.options.package.as_ref().is_some_and(|package| {
             found.program.is_none() || (package.build.is_some() && package.build != found.build)
         })
@@ -163,7 +163,7 @@ impl<'a> Planner<'a> {
 
     /// Plans the installation of the package if it is needed. Several services can share a machine, which gets
     /// it only once.
-    fn install_package(&mut self, service: &Service, found: &Found) {
+    fn install_package(&mut self, service: &Service, found: &ServiceFacts) {
         let host = &self.goal.targets[service].host;
         let is_planned = self.plan.steps.iter().any(|step| {
             step.host.as_ref() == Some(host) && matches!(step.action, Action::Package(_))

@@ -3,9 +3,9 @@
 //! A node restarts only if the others can sign meanwhile, unless it is down anyway or the operator accepts a pause.
 
 use super::files::Differences;
-use super::sealing::Keeping;
+use super::sealing::KeyStorage;
 use super::{Action, Planner, Waiver};
-use crate::facts::{Found, State};
+use crate::facts::{ServiceFacts, State};
 use crate::findings::{Remark, RestartObstacle};
 use crate::options::Scope;
 use consigner_directory::goal::{Protection, Service};
@@ -13,7 +13,7 @@ use consigner_safety::hosts::{Occupant, excludes_other_runs};
 
 impl<'a> Planner<'a> {
     /// The nodes that are on their hosts, and that no step has started yet.
-    pub(super) fn unsettled_nodes(&self) -> Vec<(u64, &'a Found)> {
+    pub(super) fn unsettled_nodes(&self) -> Vec<(u64, &'a ServiceFacts)> {
         let ids = self.goal.nodes.iter().map(|node| node.id);
         ids.filter(|id| self.occupant(*id) == Occupant::Node(*id) && !self.settled.contains(id))
             .filter_map(|id| Some((id, self.found(id)?)))
@@ -26,8 +26,8 @@ impl<'a> Planner<'a> {
         for (id, found) in self.unsettled_nodes() {
             if self.options.scope != Scope::Files
                 && self.is_down(id, found)
-                && self.has_news(id, found)
-                && self.keeping(found) != Keeping::Stuck
+                && self.has_changes(id, found)
+                && self.key_storage(found) != KeyStorage::BrokenTpm
                 && self.may_be_member(id)
             {
                 self.push_restart(id, found, Some(Waiver::IsDown));
@@ -91,7 +91,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Plans a restart, or says what is in its way.
-    pub(super) fn restart(&mut self, id: u64, found: &Found) -> Result<(), RestartObstacle> {
+    pub(super) fn restart(&mut self, id: u64, found: &ServiceFacts) -> Result<(), RestartObstacle> {
         // A stopped node stays stopped, because whoever stopped it may know that it must never run again.
         if found.state == State::Stopped {
             return Err(RestartObstacle::Stopped);
@@ -99,7 +99,7 @@ impl<'a> Planner<'a> {
         if !self.may_be_member(id) {
             return Err(RestartObstacle::NoMember);
         }
-        if self.keeping(found) == Keeping::Stuck {
+        if self.key_storage(found) == KeyStorage::BrokenTpm {
             return Err(RestartObstacle::BrokenTpm);
         }
         if !self.do_most_hosts_answer() {
@@ -141,7 +141,7 @@ impl<'a> Planner<'a> {
         );
 
         for (id, found) in self.unsettled_nodes() {
-            if found.cannot_hold_keys && self.goal.protection == Protection::On {
+            if found.predates_protection && self.goal.protection == Protection::On {
                 self.plan.notes.push(Remark::TooOldForProtection(id));
             }
             if found.state == State::Stopped && !cluster.is_ready(id) {
@@ -155,7 +155,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn push_restart(&mut self, id: u64, found: &Found, waiver: Option<Waiver>) {
+    fn push_restart(&mut self, id: u64, found: &ServiceFacts, waiver: Option<Waiver>) {
         self.copy_files(&Service::Node(id), found);
         self.install_package(&Service::Node(id), found);
         let restart = Action::Restart {
@@ -170,9 +170,9 @@ impl<'a> Planner<'a> {
         self.capacity.ready.insert(id);
     }
 
-    pub(super) fn differences(&self, id: u64, found: &Found) -> Differences {
+    pub(super) fn differences(&self, id: u64, found: &ServiceFacts) -> Differences {
         let mut differences = Differences::between(&self.goal.targets[&Service::Node(id)], found);
-        if found.cannot_hold_keys && !self.is_upgraded(found) {
+        if found.predates_protection && !self.is_upgraded(found) {
             differences.leave_out_protection();
         }
         self.compare_keys(id, found, &mut differences);
@@ -180,19 +180,19 @@ impl<'a> Planner<'a> {
     }
 
     /// Whether the node gets a program that may be newer than the one that it runs.
-    pub(super) fn is_upgraded(&self, found: &Found) -> bool {
+    pub(super) fn is_upgraded(&self, found: &ServiceFacts) -> bool {
         let package = self.options.package.as_ref();
         let may_downgrade = package.is_some_and(|package| package.may_downgrade);
         (self.needs_package(found) && !may_downgrade)
-            || (found.runs_old_program && !found.cannot_hold_keys)
+            || (found.runs_old_program && !found.predates_protection)
     }
 
     /// Whether node `id` lacks any of its files, or needs a restart.
-    pub(super) fn has_news(&self, id: u64, found: &Found) -> bool {
+    pub(super) fn has_changes(&self, id: u64, found: &ServiceFacts) -> bool {
         self.needs_restart(id, found) || !self.differences(id, found).at_once.is_empty()
     }
 
-    fn needs_restart(&self, id: u64, found: &Found) -> bool {
+    fn needs_restart(&self, id: u64, found: &ServiceFacts) -> bool {
         !self.differences(id, found).with_restart.is_empty()
             || found.is_unconfirmed
             || found.runs_old_program
@@ -200,7 +200,7 @@ impl<'a> Planner<'a> {
             || self.options.restart.contains(&id)
     }
 
-    fn is_down(&self, id: u64, found: &Found) -> bool {
+    fn is_down(&self, id: u64, found: &ServiceFacts) -> bool {
         found.state == State::Failing && !self.facts.cluster.is_ready(id)
     }
 

@@ -5,7 +5,7 @@
 
 use super::files::Differences;
 use super::{Action, Delivery, Planner};
-use crate::facts::{Found, Tpm};
+use crate::facts::{ServiceFacts, Tpm};
 use crate::findings::Remark;
 use crate::remote::{OLD_FILES, RESTORE_FILES};
 use consigner_base::tpm;
@@ -20,12 +20,12 @@ const NO_TPM: &str = "no-tpm";
 
 /// How a host keeps its master keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Keeping {
+pub(crate) enum KeyStorage {
     Sealed,
     Plain,
     /// The keys are sealed, and the TPM fails to unseal them. The failure may be temporary, so a run does not
     /// fall back to plain files by itself.
-    Stuck,
+    BrokenTpm,
 }
 
 /// What becomes of a plain copy of a master key that nothing reads.
@@ -35,8 +35,8 @@ pub(crate) enum Disposal {
     Erase,
 }
 
-impl Keeping {
-    pub fn of(found: &Found) -> Self {
+impl KeyStorage {
+    pub fn of(found: &ServiceFacts) -> Self {
         let has_sealed_keys = !found.sealed.is_empty();
         let is_too_old = found.program.is_some() && !found.program_unseals;
         if is_too_old || found.has(NO_TPM) {
@@ -44,7 +44,7 @@ impl Keeping {
         } else if found.tpm == Tpm::Works {
             Self::Sealed
         } else if found.sealed.keys().any(|path| found.is_locked_out(path)) {
-            Self::Stuck
+            Self::BrokenTpm
         } else if has_sealed_keys {
             Self::Sealed
         } else {
@@ -54,7 +54,7 @@ impl Keeping {
 }
 
 /// The message for a host whose TPM has failed. A step uses it too, if the TPM has broken since the plan was made.
-pub fn why_stuck() -> String {
+pub fn describe_broken_tpm() -> String {
     format!(
         "its TPM does not work, so the node cannot open its master key at the next start. Mend the \
          TPM, or create the file {NODE_FOLDER}/{NO_TPM} there to keep the key in a plain file. Then \
@@ -63,7 +63,7 @@ pub fn why_stuck() -> String {
 }
 
 /// The files of a node that a host with a TPM gets only sealed.
-pub(crate) fn key_files(goal: &Goal, id: u64, found: &Found) -> Vec<String> {
+pub(crate) fn key_files(goal: &Goal, id: u64, found: &ServiceFacts) -> Vec<String> {
     // Only simple names qualify, because the name is used for a systemd credential, and written into a unit file.
     let is_simple = |c: char| c.is_ascii_alphanumeric() || "./_-".contains(c);
     let files = goal.targets[&Service::Node(id)].files.iter();
@@ -76,8 +76,8 @@ pub(crate) fn key_files(goal: &Goal, id: u64, found: &Found) -> Vec<String> {
 }
 
 /// The plain copies of the directory's master keys that can go without a restart.
-pub(crate) fn spare_copies(goal: &Goal, found: &Found) -> Vec<(Disposal, String)> {
-    if Keeping::of(found) != Keeping::Sealed {
+pub(crate) fn spare_copies(goal: &Goal, found: &ServiceFacts) -> Vec<(Disposal, String)> {
+    if KeyStorage::of(found) != KeyStorage::Sealed {
         return Vec::new();
     }
     let copies = found.stored.iter();
@@ -93,7 +93,7 @@ pub(super) fn has_key_name(path: &str) -> bool {
     name.starts_with("sealing.key") || (name.starts_with("master-") && name.contains(".key"))
 }
 
-fn disposal(found: &Found, path: &str) -> Option<Disposal> {
+fn disposal(found: &ServiceFacts, path: &str) -> Option<Disposal> {
     let file = Path::new(path);
     let folder = file.parent()?.to_str()?;
     let is_installed = [NODE_FOLDER, &path_of("shared"), KEYHOLDER_FOLDER].contains(&folder);
@@ -108,7 +108,7 @@ fn disposal(found: &Found, path: &str) -> Option<Disposal> {
     (is_spare || file.starts_with(OLD_FILES)).then_some(Disposal::Seal)
 }
 
-fn is_in_use(found: &Found, path: &str) -> bool {
+fn is_in_use(found: &ServiceFacts, path: &str) -> bool {
     found.text(NODE_SETTINGS).contains(file_name(path))
 }
 
@@ -121,18 +121,23 @@ fn path_of(name: &str) -> String {
 }
 
 impl Planner<'_> {
-    pub(super) fn keeping(&self, found: &Found) -> Keeping {
+    pub(super) fn key_storage(&self, found: &ServiceFacts) -> KeyStorage {
         let package = self.options.package.as_ref();
         // An older program may not open a sealed key. If it does, the next plan seals again.
         if self.needs_package(found) && package.is_some_and(|package| package.may_downgrade) {
-            return Keeping::Plain;
+            return KeyStorage::Plain;
         }
-        Keeping::of(found)
+        KeyStorage::of(found)
     }
 
     /// Adds the keys that must change their form, and marks those that arrive sealed.
-    pub(super) fn compare_keys(&self, id: u64, found: &Found, differences: &mut Differences) {
-        let keeping = self.keeping(found);
+    pub(super) fn compare_keys(
+        &self,
+        id: u64,
+        found: &ServiceFacts,
+        differences: &mut Differences,
+    ) {
+        let storage = self.key_storage(found);
         let files = &self.goal.targets[&Service::Node(id)].files;
 
         for name in key_files(self.goal, id, found) {
@@ -141,59 +146,68 @@ impl Planner<'_> {
             let is_sealed = found.sealed.contains_key(&path);
             let is_plain = !is_sealed && found.stored.contains_key(&path);
 
-            if keeping == Keeping::Stuck {
+            if storage == KeyStorage::BrokenTpm {
                 differences.remove(&name);
             } else if found.is_locked_out(&path)
-                || (keeping == Keeping::Plain && is_sealed && is_same)
+                || (storage == KeyStorage::Plain && is_sealed && is_same)
             {
                 // No restart is needed, because a running node has the key in memory.
                 differences.remove(&name);
                 differences.at_once.files.push(name.clone());
-            } else if keeping == Keeping::Sealed && is_plain && is_same && is_in_use(found, &path) {
+            } else if storage == KeyStorage::Sealed
+                && is_plain
+                && is_same
+                && is_in_use(found, &path)
+            {
                 differences.with_restart.files.push(name.clone());
             }
 
             for delivery in [&mut differences.at_once, &mut differences.with_restart] {
-                if keeping == Keeping::Sealed && delivery.files.contains(&name) {
+                if storage == KeyStorage::Sealed && delivery.files.contains(&name) {
                     delivery.sealed.push(name.clone());
                 }
             }
         }
-        self.compare_keyholder_key(found, keeping, differences);
+        self.compare_keyholder_key(found, storage, differences);
     }
 
     /// Plans the sealing or unsealing of the master key of a keyholder that has its own unit. The operator has
     /// installed that key, so only its form changes, unless the TPM can no longer unseal it.
-    fn compare_keyholder_key(&self, found: &Found, keeping: Keeping, all: &mut Differences) {
+    fn compare_keyholder_key(
+        &self,
+        found: &ServiceFacts,
+        storage: KeyStorage,
+        all: &mut Differences,
+    ) {
         let goal = self.goal;
         let key_in = |content: Option<&String>| goal.master_key(content?);
-        let (delivery, key): (&mut Delivery, _) = match keeping {
-            Keeping::Stuck => return,
-            Keeping::Sealed | Keeping::Plain if found.is_locked_out(KEYHOLDER_KEY) => {
+        let (delivery, key): (&mut Delivery, _) = match storage {
+            KeyStorage::BrokenTpm => return,
+            KeyStorage::Sealed | KeyStorage::Plain if found.is_locked_out(KEYHOLDER_KEY) => {
                 (&mut all.at_once, goal.master_keys.first())
             }
-            Keeping::Sealed => (
+            KeyStorage::Sealed => (
                 &mut all.with_restart,
                 key_in(found.stored.get(KEYHOLDER_KEY)),
             ),
-            Keeping::Plain => (&mut all.at_once, key_in(found.sealed.get(KEYHOLDER_KEY))),
+            KeyStorage::Plain => (&mut all.at_once, key_in(found.sealed.get(KEYHOLDER_KEY))),
         };
 
         delivery.keyholder_key = key.map(|key| key.name.clone());
-        if key.is_some() && keeping == Keeping::Sealed {
+        if key.is_some() && storage == KeyStorage::Sealed {
             delivery.sealed.push(KEYHOLDER_KEY.to_owned());
         }
     }
 
     /// Plans the removal of the plain copies that nothing reads, and reports each key that stays plain although
     /// the host has a TPM.
-    pub(super) fn seal_spare_copies(&mut self, id: u64, found: &Found) {
+    pub(super) fn seal_spare_copies(&mut self, id: u64, found: &ServiceFacts) {
         let goal = self.goal;
         let host = goal.host_of(id);
-        match self.keeping(found) {
-            Keeping::Sealed => {}
-            Keeping::Stuck => return self.plan.left.push(Remark::BrokenTpm(id)),
-            Keeping::Plain => return self.report_unusable_tpm(id, found),
+        match self.key_storage(found) {
+            KeyStorage::Sealed => {}
+            KeyStorage::BrokenTpm => return self.plan.left.push(Remark::BrokenTpm(id)),
+            KeyStorage::Plain => return self.report_unusable_tpm(id, found),
         }
 
         let copies = spare_copies(goal, found);
@@ -222,7 +236,7 @@ impl Planner<'_> {
         }
     }
 
-    fn report_unusable_tpm(&mut self, id: u64, found: &Found) {
+    fn report_unusable_tpm(&mut self, id: u64, found: &ServiceFacts) {
         let mut contents = found.stored.values();
         let has_key = contents.any(|content| self.goal.master_key(content).is_some());
         if has_key && found.tpm == Tpm::Unusable && found.program_unseals && !found.has(NO_TPM) {

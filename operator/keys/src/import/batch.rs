@@ -85,7 +85,7 @@ impl Sender<'_> {
                 // A paused cluster objects to every whole key in a check, although it would import the key.
                 // So a whole key also counts as returning if the history merely changes the objection.
                 let returning = without.iter().filter(|(key, before)| match with.get(key) {
-                    Some(after) => !self.importer.splits_keys() && after != *before,
+                    Some(after) => !self.importer.has_threshold_keys() && after != *before,
                     None => true,
                 });
                 deleted.returning.extend(returning.map(|(key, _)| *key));

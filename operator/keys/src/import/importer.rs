@@ -227,7 +227,7 @@ impl Importer {
         self.weakest_used.get()
     }
 
-    pub(super) const fn splits_keys(&self) -> bool {
+    pub(super) const fn has_threshold_keys(&self) -> bool {
         self.threshold.is_some()
     }
 

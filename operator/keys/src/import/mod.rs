@@ -40,7 +40,7 @@ use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::KeyView;
 use history::History;
 use http::StatusCode;
-use opening::Opening;
+use opening::KeyOpener;
 use report::{DUPLICATE, SKIPPED};
 use selection::Selection;
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +119,7 @@ pub async fn import(
 
     let mut report = ImportReport::default();
     report.warnings = describe_unread_files(request, &gathered.leftovers);
-    let view = View::take(client, &offered).await?;
+    let view = View::fetch(client, &offered).await?;
     importer.repairable = view.repairable();
     if view.has_holders() {
         let count = view.hosts().len();
@@ -147,7 +147,7 @@ pub async fn import(
     let selection = Arc::new(Selection::new(&view, scope.clone(), request.fresh_shares));
     importer.splits_whole_keys = selection.is_split();
     importer.repairable.extend(&selection.to_split);
-    let mut opening = Opening::new(
+    let mut opening = KeyOpener::new(
         gathered.candidates,
         supply.pool.clone(),
         Arc::clone(&selection),
@@ -279,7 +279,7 @@ async fn ask_about_deleted_keys(
         console.confirm(Question::Returning(&returning))?;
     }
     // Hold back no whole key: a paused cluster objects to all of them in a check, although it would import them.
-    if !sender.importer.splits_keys() {
+    if !sender.importer.has_threshold_keys() {
         refused.clear();
     }
     Ok(refused)
@@ -298,7 +298,7 @@ async fn prepare_holders(view: &View, selection: &Selection) -> Result<()> {
 /// Sends the keys and their histories. Fails only before the first key is sent.
 async fn send(
     sender: &Sender<'_>,
-    opening: Opening<'_>,
+    opening: KeyOpener<'_>,
     selection: &Selection,
     offered: &[PublicKey],
     abort_reason: &OnceLock<String>,
@@ -329,13 +329,13 @@ async fn send(
     }
 
     // Queue more batches of threshold keys, so that decryption goes on while a batch waits for the end of an epoch.
-    let queued_batches = if importer.splits_keys() { 8 } else { 1 };
+    let queued_batches = if importer.has_threshold_keys() { 8 } else { 1 };
     let (queue, batches) = mpsc::channel(queued_batches);
     let transfer = futures::future::join(
         opening.forward(&conflicting, queue, abort_reason),
         sender.send_all(batches, abort_reason),
     );
-    let (unsent, sent) = if importer.splits_keys() {
+    let (unsent, sent) = if importer.has_threshold_keys() {
         let on_signal = || {
             abort_reason.get_or_init(|| "the command was interrupted".to_owned());
             console.tell(Event::FinishingBatch);

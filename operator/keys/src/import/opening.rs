@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 const BATCH_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The decryption in progress. It yields only the keys that the selection sends.
-pub(super) struct Opening<'a> {
+pub(super) struct KeyOpener<'a> {
     /// The keys to send, with their origins. Complete only after [`Self::name_all`].
     pub(super) named: BTreeMap<PublicKey, String>,
     /// The keys in `named` that must not be sent after all, with the reasons.
@@ -31,7 +31,7 @@ pub(super) struct Opening<'a> {
     console: &'a dyn Console,
 }
 
-impl<'a> Opening<'a> {
+impl<'a> KeyOpener<'a> {
     pub(super) fn new(
         mut candidates: Vec<Candidate>,
         pool: DecryptPool,

@@ -93,7 +93,7 @@ impl Selection {
         let absent: Vec<_> = named
             .iter()
             .copied()
-            .filter(|key| !self.is_meant(key))
+            .filter(|key| !self.is_in_scope(key))
             .collect();
         self.refused
             .extend(absent.into_iter().map(|key| (key, NOT_HERE.to_owned())));
@@ -137,7 +137,7 @@ impl Selection {
     }
 
     pub(super) fn sends(&self, key: &PublicKey) -> bool {
-        self.is_meant(key) && !self.complete.contains(key) && !self.refused.contains_key(key)
+        self.is_in_scope(key) && !self.complete.contains(key) && !self.refused.contains_key(key)
     }
 
     /// Whether the cluster has this key, but cannot sign with it.
@@ -145,7 +145,7 @@ impl Selection {
         self.due.get(key) == Some(&false)
     }
 
-    fn is_meant(&self, key: &PublicKey) -> bool {
+    fn is_in_scope(&self, key: &PublicKey) -> bool {
         match &self.scope {
             Scope::All => true,
             Scope::Named(keys) => keys.contains(key),
@@ -204,7 +204,7 @@ impl Selection {
             };
         };
 
-        if !self.is_meant(&key) {
+        if !self.is_in_scope(&key) {
             let reason = match self.scope {
                 Scope::Repair | Scope::Split(None) => NOT_HERE,
                 Scope::All | Scope::Named(_) | Scope::Split(Some(_)) => "not in --pubkey-file",
@@ -272,7 +272,7 @@ impl Selection {
                 "the keystore of {key} was not found, so {effect}. Run `consigner keys repair` with \
                  that keystore, or `consigner keys delete` if the validator has no more duties"
             );
-            if self.is_meant(key) && (self.is_repair() || self.wants_fresh_shares) {
+            if self.is_in_scope(key) && (self.is_repair() || self.wants_fresh_shares) {
                 errors.insert(*key, reason);
             } else if !self.wants_fresh_shares {
                 warnings.push(reason);

@@ -54,7 +54,7 @@ impl Sides {
     ) -> JobResult<Self> {
         let web3signer_records = web3signer::read(&database).await?;
         let moves = moves::recorded_moves(&database, way).await?;
-        let view = View::take(&client, &[]).await?;
+        let view = View::fetch(&client, &[]).await?;
         view.require_holders(threshold(view.hosts().len()))
             .context("nothing was changed")?;
         let cluster_keys = view.select(|key| {

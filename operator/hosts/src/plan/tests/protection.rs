@@ -11,7 +11,7 @@ use consigner_directory::goal::{NODE_SETTINGS, Protection};
 fn on_the_last_release(protection: Protection) -> (World, Directory) {
     let (mut world, mut directory) = installed(3, false);
     for host in world.hosts.values_mut() {
-        host.found.cannot_hold_keys = true;
+        host.found.predates_protection = true;
     }
     directory.goal.protection = protection;
     (world, directory)

@@ -2,7 +2,7 @@
 
 use super::world::{Directory, World};
 use super::{installed, options, outline};
-use crate::facts::{Found, Tpm};
+use crate::facts::{ServiceFacts, Tpm};
 use crate::findings::Remark;
 use crate::options::Options;
 use crate::package::{Build, Package};
@@ -40,11 +40,11 @@ fn with_a_key() -> (World, Directory) {
     (world, directory)
 }
 
-fn store(found: &mut Found, path: &str, content: &str) {
+fn store(found: &mut ServiceFacts, path: &str, content: &str) {
     found.stored.insert(path.to_owned(), checksum(content));
 }
 
-fn seal(found: &mut Found, opens_to: &str) {
+fn seal(found: &mut ServiceFacts, opens_to: &str) {
     store(found, PATH, "");
     store(found, &format!("{PATH}.tpm"), "sealed");
     found.sealed.insert(PATH.to_owned(), checksum(opens_to));
@@ -60,7 +60,7 @@ fn steps_on_first(plan: &Plan) -> Vec<String> {
 
 #[test]
 fn a_key_takes_the_form_that_its_host_can_open() {
-    type Change = fn(&mut Found);
+    type Change = fn(&mut ServiceFacts);
     const PLAIN: &str = "give node 1 sealing.key";
     let cases: [(Change, &[&str]); 9] = [
         (

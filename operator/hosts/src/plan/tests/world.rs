@@ -2,7 +2,7 @@
 //! there, of which the planner sees only a part.
 
 use crate::cluster::Cluster;
-use crate::facts::{Facts, Found, State};
+use crate::facts::{Facts, ServiceFacts, State};
 use crate::findings::Refusal;
 use crate::options::Options;
 use crate::plan::{Action, Plan, Step, plan};
@@ -138,7 +138,7 @@ impl Directory {
 
 #[derive(Clone, Default)]
 pub struct Host {
-    pub found: Found,
+    pub found: ServiceFacts,
     pub is_off: bool,
     pub refuses_ssh: bool,
     node: Option<u64>,
@@ -168,7 +168,7 @@ impl World {
             let program = Some("/usr/bin/consigner".to_owned());
             let answers = !host.is_off && !host.refuses_ssh;
             answers
-                .then_some(Found {
+                .then_some(ServiceFacts {
                     program,
                     ..host.found
                 })
