@@ -125,7 +125,7 @@ async fn examine_dev_cluster(
             let configured_measurements = configured.enclave.clone().unwrap_or_default();
             let trust = Trust::new(&expected.clone().or(configured_measurements))?;
             findings.push(
-                live::check_keyholder(&client.at(&entry.api_url), &trust)
+                live::check_keyholder(&client.for_member(&entry.api_url), &trust)
                     .await
                     .into_finding(&catalog::KEYHOLDER, &node.name),
             );

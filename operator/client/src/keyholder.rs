@@ -92,7 +92,7 @@ pub async fn visit_all<T>(
 
     // Returns `None` if the node at `url` has been visited already.
     let visit_url = async |url: String, member: Option<u64>| {
-        let node_client = client.at(&url);
+        let node_client = client.for_member(&url);
         let evidence = match show(&node_client).await {
             Ok(evidence) => evidence,
             Err(error) => {
@@ -155,7 +155,7 @@ pub async fn visit_all<T>(
             .iter()
             .any(|member| member.status.is_some());
         if has_unvisited_live_member {
-            client.at(url).reconnect();
+            client.for_member(url).reconnect();
             visits.push(
                 visit_url(url.clone(), None)
                     .await

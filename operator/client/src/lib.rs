@@ -199,7 +199,7 @@ impl ClusterClient {
     }
 
     /// Like [`Self::only`], but keeps the pinned instance id, so that a node of another cluster answers 421.
-    pub fn at(&self, endpoint: &str) -> Self {
+    pub fn for_member(&self, endpoint: &str) -> Self {
         Self {
             instance: Arc::clone(&self.instance),
             ..self.only(endpoint)

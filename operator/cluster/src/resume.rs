@@ -64,7 +64,7 @@ pub async fn resume(
 ) -> JobResult<Resumption> {
     let beacons = Beacons::connect(client, &request.beacon_urls).await?;
     let was_paused = beacons.are_named()
-        && floors::is_awaited(client)
+        && floors::is_resume_awaited(client)
             .await?
             .despite_doubts("no holder is told what follows from a pause");
     let floor_request = floor_request(request, &beacons, was_paused)
@@ -119,7 +119,7 @@ async fn is_due(client: &ClusterClient, call: HoldsCall) -> JobResult<bool> {
         let has_blocks = health.holds.is_some_and(|holds| holds.blocked > 0);
         call.is_due(has_blocks, health.floor.is_some())
     };
-    let answer = cross_check::fact(client, read).await?;
+    let answer = cross_check::status_fact(client, read).await?;
     Ok(answer.despite_doubts("an unblocked key is watched anew before it signs"))
 }
 
@@ -158,7 +158,7 @@ async fn floor_request(
 
 async fn signs(client: &ClusterClient) -> JobResult<bool> {
     let is_ready = |status: &ClusterStatus| ClusterHealth::of(status).ready_count() > 0;
-    Ok(cross_check::fact(client, is_ready)
+    Ok(cross_check::status_fact(client, is_ready)
         .await?
         .certain()
         .unwrap_or(false))

@@ -181,7 +181,7 @@ fn next_record(old: &Plan, new: &Plan, dir: &Path) -> Result<Record> {
         }));
     }
 
-    let mut record = Record::after(dir, cluster, members, left)?;
+    let mut record = Record::for_successor(dir, cluster, members, left)?;
     record.flags.deleted.extend(register::withheld_keys(dir)?);
     Ok(record)
 }

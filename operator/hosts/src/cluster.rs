@@ -73,7 +73,7 @@ impl Cluster {
             own.map(|node| (node.ready, node.applied_index, node.leader == Some(node.id)))
         });
         if let Some((url, status)) = newest.filter(|_| !cluster.is_divided) {
-            cluster.read(&client.only(url), status).await;
+            cluster.read_status(&client.only(url), status).await;
         }
         cluster
     }
@@ -116,7 +116,7 @@ impl Cluster {
             .unwrap_or("it is in no cluster")
     }
 
-    async fn read(&mut self, client: &ClusterClient, status: &ClusterStatus) {
+    async fn read_status(&mut self, client: &ClusterClient, status: &ClusterStatus) {
         let health = ClusterHealth::of(status);
         self.leader = health.leader;
         let findings = health.beacon_findings().into_iter();

@@ -4,7 +4,7 @@ use crate::facts::{Disk, Folder, Host, Sidecar};
 use crate::first_node::{self, Request};
 use crate::job::Job;
 use crate::plan::Plan;
-use crate::site::{FirstNodeReport, SUCCESSOR, Site, StartCommand};
+use crate::site::{FirstNodeReport, ManualStartCommand, SUCCESSOR, Site};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::output::shell_path;
@@ -169,14 +169,14 @@ impl Site for Folders<'_> {
         Ok(())
     }
 
-    async fn install(&self, id: u64) -> Result<StartCommand> {
+    async fn install(&self, id: u64) -> Result<ManualStartCommand> {
         if id != self.job.first().id {
             self.tools.make_token(&self.job.goal, id).await?;
         }
         self.start(self.job.goal.host_of(id)).await
     }
 
-    async fn start(&self, host: &str) -> Result<StartCommand> {
+    async fn start(&self, host: &str) -> Result<ManualStartCommand> {
         let folder = Path::new(host);
         let [config, log] = [NODE_SETTINGS, "log"].map(|file| shell_path(&folder.join(file)));
         Ok((!is_running(folder)).then(|| format!("consigner run --config {config} 2>>{log} &")))

@@ -4,7 +4,7 @@
 use crate::facts::{Disk, Files, Folder, Host, Sidecar};
 use crate::job::Job;
 use crate::plan::Plan;
-use crate::site::{FirstNodeReport, SUCCESSOR, Site, StartCommand};
+use crate::site::{FirstNodeReport, ManualStartCommand, SUCCESSOR, Site};
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::{bail, file, host};
 use consigner_directory::goal::{LOCALHOST, NODE_SETTINGS, PROFILE, Service, Target};
@@ -83,7 +83,7 @@ impl<'a> Machines<'a> {
     }
 
     /// Takes a step of `apply` that needs no facts.
-    async fn take(&self, id: u64, action: Action) -> Result<()> {
+    async fn take_apply_step(&self, id: u64, action: Action) -> Result<()> {
         let mut actor = Actor {
             tools: self.tools,
             goal: &self.job.goal,
@@ -240,7 +240,8 @@ impl Site for Machines<'_> {
     }
 
     async fn install_package(&self, id: u64) -> Result<()> {
-        self.take(id, Action::Package(Service::Node(id))).await
+        self.take_apply_step(id, Action::Package(Service::Node(id)))
+            .await
     }
 
     async fn set_aside(&self, host: &str, successor: Option<ClusterId>) -> Result<()> {
@@ -344,11 +345,13 @@ impl Site for Machines<'_> {
             .map(drop)
     }
 
-    async fn install(&self, id: u64) -> Result<StartCommand> {
-        self.take(id, Action::Install(id)).await.map(|()| None)
+    async fn install(&self, id: u64) -> Result<ManualStartCommand> {
+        self.take_apply_step(id, Action::Install(id))
+            .await
+            .map(|()| None)
     }
 
-    async fn start(&self, host: &str) -> Result<StartCommand> {
+    async fn start(&self, host: &str) -> Result<ManualStartCommand> {
         let node = Service::Node(self.job.first().id);
         for task in ["enable", "restart"] {
             self.tools

@@ -520,7 +520,7 @@ impl<'a> Planner<'a> {
             .progress
             .as_ref()
             .is_some_and(|progress| progress.is_resumed);
-        let heeded = HeededDeletions::at(is_resumed, job.is_yet_to_repair());
+        let heeded = HeededDeletions::new(is_resumed, job.is_yet_to_repair());
         if heeded.of_chosen_sources
             && let Ok((cluster, content)) = self.choose_sources()
         {

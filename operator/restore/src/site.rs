@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 pub(crate) const SUCCESSOR: &str = "successor";
 
 /// The command that the operator must run to start a node, if the restore cannot start it.
-pub(crate) type StartCommand = Option<String>;
+pub(crate) type ManualStartCommand = Option<String>;
 
 /// The report of the first node's restore.
 pub enum FirstNodeReport {
@@ -44,9 +44,9 @@ pub(crate) trait Site {
     async fn restore(&self, plan: &Plan<'_>, predecessors: &str) -> Result<FirstNodeReport>;
     /// Gives a node that has never run the watermarks of its host's former keyholder.
     async fn keep_watermarks(&self, id: u64) -> Result<()>;
-    async fn install(&self, id: u64) -> Result<StartCommand>;
+    async fn install(&self, id: u64) -> Result<ManualStartCommand>;
     /// Starts the node that a host has.
-    async fn start(&self, host: &str) -> Result<StartCommand>;
+    async fn start(&self, host: &str) -> Result<ManualStartCommand>;
     async fn put_back(&self, host: &str, folder: &Folder) -> Result<()>;
     async fn unmark(&self, host: &str, folder: &Folder) -> Result<()>;
 }

@@ -581,7 +581,7 @@ fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
 fn a_cluster_that_was_replaced_before_is_the_last_choice_and_knows_no_later_deletions() {
     let dir = tempfile::tempdir().unwrap();
     let mut job = job();
-    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
+    job.record = Record::for_successor(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
     let ancestor = |id| running(host_with(RIVAL, id, |source| source.restored.newest_ms = 1));
 
     let mixed = facts(host(OLD, 1), Some(ancestor(2)));
@@ -682,7 +682,7 @@ fn a_successor_counts_once_it_has_signed_although_its_restore_was_interrupted() 
     let dir = tempfile::tempdir().unwrap();
     let mut job = job();
     job.goal.former_clusters.insert(0, hex::encode(RIVAL.0));
-    job.record = Record::after(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
+    job.record = Record::for_successor(dir.path(), RIVAL, Vec::new(), [].into()).unwrap();
     assert!(job.is_current(OLD) && job.is_current(RIVAL));
 
     job.record.earlier[0].stage = Stage::Resumed;

@@ -42,7 +42,7 @@ pub struct HeededDeletions {
 impl HeededDeletions {
     /// A deletion counts until the key has started. A whole key starts with the resume, and a threshold
     /// key with the repair. After that, only the operator knows whether it was imported again.
-    pub const fn at(is_resumed: bool, awaits_repair: bool) -> Self {
+    pub const fn new(is_resumed: bool, awaits_repair: bool) -> Self {
         Self {
             of_chosen_sources: !is_resumed,
             of_late_sources: awaits_repair,
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn deletions_count_until_a_key_starts() {
         let heeded = |is_resumed, awaits_repair| {
-            let heeded = HeededDeletions::at(is_resumed, awaits_repair);
+            let heeded = HeededDeletions::new(is_resumed, awaits_repair);
             [heeded.of_chosen_sources, heeded.of_late_sources]
         };
         assert_eq!(heeded(false, false), [true, false]);

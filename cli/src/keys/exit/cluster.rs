@@ -166,7 +166,9 @@ impl Cluster {
         let ask = || async {
             let mut answer = post(&self.client).await?;
             // The client would drop the token if it followed the redirect itself.
-            if let Some(leader) = redirected_to(&answer, &path).map(|url| self.client.at(url)) {
+            if let Some(leader) =
+                redirected_to(&answer, &path).map(|url| self.client.for_member(url))
+            {
                 answer = post(&leader).await?;
             }
             answer.ok()?.json::<Signed>()

@@ -60,7 +60,7 @@ impl<T> Checked<T> {
     }
 
     /// Wraps `value`, with the error of `check` as its doubt if the check has failed.
-    pub(super) fn after(value: T, check: Result<(), CallError>) -> Self {
+    pub(super) fn doubted_by(value: T, check: Result<(), CallError>) -> Self {
         Self::doubted(value, check.err().map(|error| one_line(&error)))
     }
 }

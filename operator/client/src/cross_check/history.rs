@@ -33,7 +33,7 @@ pub async fn export(
     let holders = match client.holders() {
         Ok(Some(holders)) => holders,
         other => {
-            return Ok(Checked::after(
+            return Ok(Checked::doubted_by(
                 records::minimal(client, selection).await?,
                 other.map(drop),
             ));
@@ -133,7 +133,7 @@ pub async fn page(
         Ok(own.interchange == page.interchange && own.next == page.next)
     };
     let check = confirm(client, agrees).await;
-    Ok(Checked::after(page, check))
+    Ok(Checked::doubted_by(page, check))
 }
 
 /// Returns the log's watermarks. With threshold keys, they are doubted unless two nodes agree on them.
@@ -144,7 +144,7 @@ pub async fn watermarks(
     let ask = async |node: &ClusterClient| records::watermarks(node, selection).await;
     let answers = match client.holders() {
         Ok(Some(holders)) => holders.read(ask).await?,
-        other => return Ok(Checked::after(ask(client).await?, other.map(drop))),
+        other => return Ok(Checked::doubted_by(ask(client).await?, other.map(drop))),
     };
 
     let (rows, doubt) = answers.agree(|watermarks| {
@@ -211,7 +211,7 @@ pub async fn import(
         holders.raise(&histories, allow_future).await
     };
     let check = tell_holders.await;
-    Ok(Checked::after(report, check))
+    Ok(Checked::doubted_by(report, check))
 }
 
 /// Whether `again` is what a node reports when the import that gave `first` is repeated. Only the first
@@ -266,7 +266,7 @@ pub async fn raise(
         keys.certain().map(drop)
     };
     let check = tell_holders.await;
-    Ok(Checked::after(raised, check))
+    Ok(Checked::doubted_by(raised, check))
 }
 
 /// The keys to raise at the holders when the selection is [`KeySelection::All`]. A key that too few hosts
@@ -333,7 +333,7 @@ pub async fn set_high_watermark(
         Ok(set(node).await?.after == changed.after && changed.dry_run == dry_run)
     };
     let check = confirm(client, agrees).await;
-    Ok(Checked::after(changed, check))
+    Ok(Checked::doubted_by(changed, check))
 }
 
 fn as_history(public_key: PublicKey, marks: &Marks) -> HistoryImport {

@@ -30,7 +30,7 @@ pub const UNMARKED: &str = "this certificate is not marked for threshold keys, s
 
 /// Reads one fact from the cluster's status. With threshold keys, each listed node is asked for its own
 /// part of the status, and two must agree. If only one answers, the fact is doubted.
-pub async fn fact<T: Clone + PartialEq>(
+pub async fn status_fact<T: Clone + PartialEq>(
     client: &ClusterClient,
     read: impl Fn(&ClusterStatus) -> T,
 ) -> Result<Checked<T>, CallError> {

@@ -4,7 +4,7 @@
 //! log's. So the holders are told directly, and each difference that remains is returned as a doubt.
 //! `consigner_safety::resume` decides the sequence of calls.
 
-use super::{Checked, fact, holders_to_tell};
+use super::{Checked, holders_to_tell, status_fact};
 use crate::holders::{Census, Holders};
 use crate::{CallError, ClusterClient};
 use consigner_base::error::one_line;
@@ -64,12 +64,12 @@ pub enum Outcome {
 }
 
 /// Whether the cluster signs nothing until it is resumed.
-pub async fn is_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallError> {
+pub async fn is_resume_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallError> {
     let awaits = |status: &ClusterStatus| {
         let mut times = status.reports().flat_map(|node| &node.description.time);
         times.any(|time| time.awaits_resume)
     };
-    fact(client, awaits).await
+    status_fact(client, awaits).await
 }
 
 /// Changes the doppelganger holds, and leaves the floors alone. Only the log has holds, so no holder is told.
@@ -102,11 +102,11 @@ pub async fn resume(
                 ),
                 is_transient: false,
             }),
-            (resumed, check) => Ok(Checked::after(Outcome::Resumed(resumed?), check)),
+            (resumed, check) => Ok(Checked::doubted_by(Outcome::Resumed(resumed?), check)),
         };
     };
 
-    let is_paused = is_awaited(client).await?.certain().unwrap_or(false);
+    let is_paused = is_resume_awaited(client).await?.certain().unwrap_or(false);
     let is_guess = !floors.has_asked_chain && source.is_none();
     let mut doubts = Vec::new();
     let bounds = bounds_for_holders(client, &holders, floors, is_paused, is_guess)
@@ -143,7 +143,7 @@ pub async fn resume(
     }
 
     let reports = holders.resume_floors().await;
-    let outcome = confirmed(answer, source, bounds, logged, &reports);
+    let outcome = confirmed_outcome(answer, source, bounds, logged, &reports);
     Ok(Checked::doubted(outcome, doubts.into_iter().chain(found)))
 }
 
@@ -193,7 +193,7 @@ async fn resume_log(client: &ClusterClient, request: &Resume) -> Result<Resumed,
         Ok(resumed) => return Ok(resumed),
         Err(message) => message,
     };
-    if !is_awaited(client)
+    if !is_resume_awaited(client)
         .await?
         .despite_doubts("the nodes must confirm it before a holder is told")
     {
@@ -208,7 +208,7 @@ async fn resume_log(client: &ClusterClient, request: &Resume) -> Result<Resumed,
 
 /// Replaces the floor, epoch and wait in `resumed`, which is one node's answer and may be a lie, with the
 /// values that follow from the holders' `reports` and the `logged` floor.
-fn confirmed(
+fn confirmed_outcome(
     mut resumed: Resumed,
     source: Option<Epoch>,
     bounds: Bounds,
@@ -298,7 +298,7 @@ async fn logged_floor(client: &ClusterClient) -> Option<Floor> {
             .reports()
             .find_map(|node| node.description.time.as_ref()?.last_floor)
     };
-    let floor = fact(client, read).await.ok()?;
+    let floor = status_fact(client, read).await.ok()?;
     floor.despite_doubts("the hosts that answer agree, and the calls report a silent one")
 }
 
@@ -361,7 +361,7 @@ async fn confirm(
     holders
         .confirm(async |node| resume_at(node, request).await.map(|_| true))
         .await?;
-    if is_awaited(client).await?.certain()? {
+    if is_resume_awaited(client).await?.certain()? {
         return Err(CallError::Holders {
             reason: format!(
                 "the cluster still waits, against the word of {}; name another node with --endpoint",
@@ -390,7 +390,7 @@ mod tests {
             target: 99,
         };
 
-        let outcome = confirmed(claim, Some(200), Bounds::default(), Some(logged), &[]);
+        let outcome = confirmed_outcome(claim, Some(200), Bounds::default(), Some(logged), &[]);
         let Outcome::Lowered(Resumed { epoch, floor, .. }) = outcome else {
             panic!("no holder has a floor");
         };

@@ -30,7 +30,7 @@ impl Chain {
         let (known, cluster_ahead_ms) = if client.has_threshold_keys() {
             // With threshold keys, this machine's clock is used as it is, because the holders check it against
             // their own.
-            let known = cross_check::fact(client, read).await?;
+            let known = cross_check::status_fact(client, read).await?;
             (
                 known.despite_doubts("if only one node answers, no holder gets an order"),
                 0,

@@ -79,7 +79,7 @@ pub(super) async fn check_enough_remain(
             .flat_map(|node| node.voters.iter().chain(&node.learners));
         ids.copied().collect::<BTreeSet<_>>()
     };
-    let mut staying = cross_check::fact(client, members)
+    let mut staying = cross_check::status_fact(client, members)
         .await?
         .despite_doubts("a silent holder counts as one without shares");
     staying.remove(&leaving);

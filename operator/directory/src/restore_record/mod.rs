@@ -105,7 +105,7 @@ impl Record {
     }
 
     /// The record for a directory that takes the place of `dir`.
-    pub fn after(
+    pub fn for_successor(
         dir: &Path,
         cluster: ClusterId,
         members: Vec<OldMember>,
@@ -206,7 +206,7 @@ mod tests {
         let dir = dir.path();
         let [lost, restored] = [1, 2].map(|byte| ClusterId([byte; 16]));
         let key = PublicKey([7; 48]);
-        let next = || Record::after(dir, restored, Vec::new(), [].into()).unwrap();
+        let next = || Record::for_successor(dir, restored, Vec::new(), [].into()).unwrap();
 
         let flags = format!("'--policy' '/it'\\''s' '--deleted' '{key},{key}' --ignore-disk a b\n");
         write_file(&dir.join(STARTED), &flags).unwrap();

@@ -107,7 +107,7 @@ impl Importer {
             nodes: client
                 .endpoints()
                 .iter()
-                .map(|url| client.at(url))
+                .map(|url| client.for_member(url))
                 .collect(),
             threshold: client.has_threshold_keys().then(|| client.clone()),
             trust,

@@ -46,7 +46,7 @@ pub(super) struct Selection {
     strays: BTreeMap<PublicKey, String>,
     /// The keys that the holders confirm. Sending one counts as a repair and not as an addition, even if
     /// the log lacks it, or one holder says that it was deleted.
-    with_holders: BTreeSet<PublicKey>,
+    held_by_most: BTreeSet<PublicKey>,
 }
 
 impl Selection {
@@ -60,7 +60,7 @@ impl Selection {
             to_split: BTreeSet::new(),
             refused: BTreeMap::new(),
             strays: BTreeMap::new(),
-            with_holders: view.select(KeyView::is_held_by_most),
+            held_by_most: view.select(KeyView::is_held_by_most),
         };
 
         let whole = view.select(KeyView::is_whole);
@@ -133,7 +133,7 @@ impl Selection {
     }
 
     pub(super) fn has_repairs(&self) -> bool {
-        !self.due.is_empty() || !self.with_holders.is_subset(&self.complete)
+        !self.due.is_empty() || !self.held_by_most.is_subset(&self.complete)
     }
 
     pub(super) fn sends(&self, key: &PublicKey) -> bool {
@@ -173,7 +173,7 @@ impl Selection {
             self.unconfirmed.len() < self.due.len() && self.unconfirmed.binary_search(key).is_ok()
         };
         let (repaired, added): (Vec<PublicKey>, Vec<PublicKey>) = to_send.iter().partition(|key| {
-            self.with_holders.contains(key) || (self.due.contains_key(key) && !is_doubtful(key))
+            self.held_by_most.contains(key) || (self.due.contains_key(key) && !is_doubtful(key))
         });
         if repaired.is_empty() || added.is_empty() {
             return Ok(());

@@ -26,7 +26,7 @@ pub(super) async fn warnings(client: &ClusterClient, view: &View) -> Vec<String>
 async fn voters(client: &ClusterClient) -> Option<BTreeSet<u64>> {
     let read =
         |status: &ClusterStatus| Some(status.reports().next()?.voters.iter().copied().collect());
-    let voters = cross_check::fact(client, read).await.ok()?;
+    let voters = cross_check::status_fact(client, read).await.ok()?;
     voters.despite_doubts("they can only stop an import, or warn")
 }
 

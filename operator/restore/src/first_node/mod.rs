@@ -8,8 +8,8 @@ mod archive;
 mod keys;
 mod owner;
 mod policy;
+mod read;
 mod report;
-mod sources;
 
 pub use policy::Administrators;
 pub use report::RestoreReport;
@@ -77,7 +77,7 @@ pub async fn restore(
     };
 
     let spec = network::spec(&config.network, &chain);
-    let mut combined = sources::read(request, &chain, &spec, &identity, notify).await?;
+    let mut combined = read::read_sources(request, &chain, &spec, &identity, notify).await?;
     check_clock(&combined.restored, now_ms())?;
     combined.check_nothing_is_lost(
         &request.deleted.iter().copied().collect(),
@@ -150,7 +150,7 @@ pub async fn restore(
     restored.merge(Restored {
         newest_ms: now_ms(),
         newest_of: "the restore".to_owned(),
-        further: sources::read_predecessors(&request.config)?,
+        further: read::read_predecessors(&request.config)?,
         ..Restored::default()
     });
 

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Reads and merges all sources. Fails at the first unusable one.
-pub(super) async fn read(
+pub(super) async fn read_sources(
     request: &Request,
     chain: &Network,
     spec: &NetworkSpec,
