@@ -27,7 +27,7 @@ pub const fn is_dated_ahead(seconds: u64, now_ms: u64) -> bool {
 pub struct Moment {
     /// The monotonic clock.
     pub since_boot: Duration,
-    /// Since the Unix epoch.
+    /// The wall clock, as the time since the Unix epoch.
     pub wall: Duration,
 }
 

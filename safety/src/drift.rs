@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// link. A leader keeps this far inside the tolerance.
 const READING_AGE_MS: u64 = 400;
 
-/// Whether `node` should leave leading to others. That is so if no quorum's clocks agree with its
-/// own with room to spare, while a quorum without it does agree with some other clock.
+/// Whether `node` should let another node lead. It should if its own clock is not well within the tolerance of
+/// a quorum's clocks, while the other nodes have a quorum whose clocks are close to one known clock.
 ///
 /// `offsets_ms` says, by node, how far each known clock is ahead of one common reference.
 pub fn has_drifted(node: u64, voters: &[BTreeSet<u64>], offsets_ms: &BTreeMap<u64, i64>) -> bool {

@@ -74,7 +74,7 @@ impl Capacity {
     }
 }
 
-/// What a node's host has.
+/// What is installed on a node's host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Occupant {
     /// The host has not answered.
@@ -88,7 +88,7 @@ pub enum Occupant {
     ForeignNode,
 }
 
-/// How a node that is no member yet gets its host.
+/// What to do on the host of a node that is not a member yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Placement {
     Install,
@@ -97,13 +97,14 @@ pub enum Placement {
     Refuse,
 }
 
-/// `dismissed` are the nodes that the operator wants to be replaced or removed.
+/// Decides whether node `id` may be installed on a host with this `occupant`. `dismissed` are the nodes that
+/// the operator wants to be replaced or removed.
 pub fn place(id: u64, occupant: Occupant, dismissed: &BTreeSet<u64>) -> Placement {
     match occupant {
         Occupant::Nobody => Placement::Install,
         Occupant::Node(other) if other == id => Placement::Install,
         Occupant::Node(other) if dismissed.contains(&other) => Placement::SetAside,
-        // An interrupted run leaves these, because it moves the configuration first.
+        // An interrupted run leaves data without a configuration, because it moves the configuration first.
         Occupant::Remains => Placement::SetAside,
         Occupant::Node(_) | Occupant::ForeignNode | Occupant::Unknown => Placement::Refuse,
     }
@@ -112,9 +113,9 @@ pub fn place(id: u64, occupant: Occupant, dismissed: &BTreeSet<u64>) -> Placemen
 /// How far a directory has come in forming its cluster. Each stage is recorded before it begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Formation {
-    /// A copy, or a directory of an earlier release. It may have had a cluster.
+    /// The directory is a copy, or comes from an earlier release, so it may have had a cluster.
     Unknown,
-    /// Writing the directory was the request to form a cluster.
+    /// The directory was just written, which counts as the request to form a cluster.
     New,
     Installing,
     /// All nodes were installed, and the cluster may exist.
@@ -126,11 +127,11 @@ pub enum Formation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Founder {
     Empty,
-    /// Its node runs, and says that it is in no cluster.
+    /// The host's node runs, and says that it is in no cluster.
     Waiting,
-    /// It has its node, which says nothing.
+    /// The expected node is installed, but has not said that it is in no cluster.
     Silent,
-    /// It does not answer, or has something else.
+    /// The host does not answer, or has another node or leftover data.
     Doubtful,
 }
 
@@ -147,8 +148,9 @@ impl Founder {
     }
 }
 
-/// A second cluster would lack the slashing history of the first. `is_requested` is the operator's
-/// word that there never was one; it counts only where nothing says otherwise.
+/// Whether a cluster may be formed on these hosts. That must happen only once, because a second cluster would
+/// lack the slashing history of the first. `is_requested` is the operator's assurance that there never was a
+/// cluster; it counts only if nothing contradicts it.
 pub fn may_form(formation: Formation, is_requested: bool, founders: &[Founder]) -> bool {
     let has = |founder| founders.contains(&founder);
     if has(Founder::Doubtful) {
@@ -168,12 +170,12 @@ pub fn may_form(formation: Formation, is_requested: bool, founders: &[Founder]) 
 /// The revision of the directory that a machine was last given, compared with this copy's revisions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GivenRevision {
-    /// It records none, and has no node of another cluster.
+    /// The machine records no revision, and has no node of another cluster.
     Unrecorded,
     Latest,
-    /// An earlier one of this copy, or anything of another cluster.
+    /// The machine has an earlier revision of this copy, or belongs to another cluster.
     Superseded,
-    /// One of this cluster that this copy lacks, so another copy has made it.
+    /// The machine has a revision of this cluster that this copy lacks, so another copy has made it.
     Unknown,
 }
 
@@ -186,8 +188,10 @@ pub enum Outdated {
 }
 
 impl GivenRevision {
-    /// `has_newer_file` says that the machine has a revocation list or a master key that this copy lacks.
-    /// That proves nothing if this copy has moved on since, because it may have dropped the key.
+    /// Why the machine shows this copy of the directory to be outdated, if it does.
+    ///
+    /// `has_newer_file` says that the machine has a revocation list or a master key that this copy lacks. That
+    /// proves nothing if this copy has a later revision than the machine, because it may have dropped the key.
     pub const fn outdates_copy(self, has_newer_file: bool) -> Option<Outdated> {
         match self {
             Self::Unknown => Some(Outdated::ByRevision),
@@ -197,17 +201,18 @@ impl GivenRevision {
     }
 }
 
-/// Whether a run that has locked so many of the members' hosts is the only one. Two runs meet at a lock
-/// only if each has reached a majority.
+/// Whether a run that has locked `reached` of the members' hosts can be sure that no other run is active. That
+/// takes a majority, because any two majorities share a host.
 pub fn excludes_other_runs(reached: usize, members: usize) -> bool {
     reached >= majority(members)
 }
 
-/// Whether the files of a node that was set aside before must make room, before another is set aside.
+/// Whether the host has the files of an earlier node that was set aside. They must be moved out of the way
+/// before another node is set aside.
 ///
-/// A node's configuration is moved first, and its data last. So old data beside no configuration belongs
-/// to a move that was interrupted, and is to be finished. Beside a configuration, it is an earlier node's:
-/// a node was installed since, or the operator went back.
+/// A node's configuration is moved first, and its data last. So if there is old data but no configuration, a
+/// move was interrupted and must be finished. If there is a configuration too, the old data is an earlier
+/// node's: a node was installed since, or the operator went back.
 pub const fn has_earlier_node_aside(has_configuration: bool, has_old_data: bool) -> bool {
     has_configuration && has_old_data
 }

@@ -91,7 +91,7 @@ impl KeySources {
         self.withhold_if_all_lack();
     }
 
-    /// An import lets a withheld key sign again. The sources that have dropped it no longer count.
+    /// Records an import, which lets a withheld key sign again. The sources that have dropped the key no longer count.
     pub fn imported(&mut self) {
         self.offers.retain(|_, offers| *offers);
         self.is_withheld = false;

@@ -19,9 +19,9 @@ pub const VOTERS_WAIT: Duration = Duration::from_secs(2);
 /// Whether a node may compute floors from its `own` slot clock, which comes from its configured
 /// genesis time.
 ///
-/// It may if the timeline has the same clock or none. It may also if the timeline's clock is the
-/// `outvoted` one, against which most voters were seen to share `own`. Without this check, a node
-/// that missed a correction of the genesis time could undo it.
+/// It may if the timeline has the same clock or none. It may also if the timeline's clock is the `outvoted`
+/// one, which means that most voters were seen to have `own` instead. Without this check, a node that missed a
+/// correction of the genesis time could undo it.
 pub fn may_use_slot_clock(
     own: SlotClock,
     timeline: &Timeline,
@@ -35,21 +35,22 @@ pub fn may_use_slot_clock(
 /// What a leader knows when it wants to write an entry.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaderView<'a> {
-    /// Its wall clock, which becomes the entry's time.
+    /// The leader's wall clock, which becomes the entry's time.
     pub now_ms: u64,
-    /// The term of its vote.
+    /// The term of the leader's vote.
     pub term: u64,
-    /// The time rules that its settings ask for.
+    /// The time rules that the leader's settings ask for.
     pub rules: Option<TimeRules>,
-    /// The timeline of the entries that it has applied.
+    /// The timeline of the entries that the leader has applied.
     pub timeline: &'a Timeline,
-    /// Whether those entries know any validator.
+    /// Whether the applied state has any validator.
     pub has_validators: bool,
-    /// See [`may_use_slot_clock`].
+    /// A slot clock that the leader may replace, because most voters were seen to share the leader's own
+    /// instead; see [`may_use_slot_clock`].
     pub outvoted_clock: Option<SlotClock>,
     /// The sets of voters: one, or two while the membership changes.
     pub voters: &'a [BTreeSet<u64>],
-    /// The latest report of each node, its own included.
+    /// The latest report of each node, including the leader.
     pub reports: &'a BTreeMap<u64, Report>,
 }
 

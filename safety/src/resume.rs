@@ -6,10 +6,12 @@
 /// What the operator has asked for, and what the chain has shown.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Intent {
-    /// An epoch was given, or follows from a pause.
+    /// Whether the operator has given an epoch, or one follows from a pause.
     pub names_epoch: bool,
+    /// Whether a beacon node was asked for the justified epoch.
     pub has_asked_chain: bool,
     pub is_stalled: bool,
+    /// Whether the operator asserts that no other signer has the keys, which overrides the holds.
     pub no_other_signer: bool,
     pub has_holders: bool,
 }
@@ -19,8 +21,9 @@ pub struct Intent {
 pub enum HoldsCall {
     No,
     Yes,
-    /// Only if keys are blocked. With `unless_floor`, not while a floor is in force: on a stalled chain the
-    /// operator may have come for that floor alone, and has then said nothing about another signer.
+    /// The call is made only if keys are blocked. With `unless_floor`, it is also left out while a floor is in
+    /// force: on a stalled chain, the operator may only want to correct that floor, and has then said nothing
+    /// about another signer.
     IfBlocked {
         unless_floor: bool,
     },
@@ -36,7 +39,8 @@ impl Intent {
                 unless_floor: self.is_stalled,
             };
         }
-        // The correction of a stall carries the override, so that a refused one changes nothing.
+        // On a stalled chain, the override of the holds is sent in the same request as the correction of the
+        // floors. So if the correction is refused, the holds stay as they are too.
         if self.is_stalled {
             HoldsCall::No
         } else {
@@ -44,7 +48,8 @@ impl Intent {
         }
     }
 
-    /// With a beacon node, the holders catch up with the log even if its floors stay as they are.
+    /// Whether the resume sets or corrects floors. If a beacon node was asked, the holders' floors are brought
+    /// up to the log's even if the log's stay as they are.
     pub const fn changes_floors(self) -> bool {
         self.names_epoch || self.is_stalled || (self.has_asked_chain && self.has_holders)
     }
@@ -77,9 +82,10 @@ pub enum Call {
 
 /// The calls, in their order.
 ///
-/// In a pause the holders come first, because a repeated command would no longer find the cluster paused.
-/// An honest node checks the justified epoch before any holder lowers a floor to it. The correction comes
-/// last, so that no key is without the floor for a moment, and a new floor gets the justified epoch.
+/// In a pause, `Raise` comes before `Log`: if the command died right after `Log`, a repeated one would no longer
+/// find the cluster paused. `Confirm` has an honest node check the justified epoch before any holder lowers a
+/// floor to it. `Correct` comes last, so that no key is without the floor for a moment, and a new floor gets the
+/// justified epoch too.
 pub const fn calls(asks_log: bool, is_paused: bool) -> &'static [Call] {
     use Call::{Bound, Confirm, Correct, Log, Raise};
     match (asks_log, is_paused) {
@@ -89,21 +95,24 @@ pub const fn calls(asks_log: bool, is_paused: bool) -> &'static [Call] {
     }
 }
 
-/// A way in which the holders may differ from the log after the calls. Each keeps the exit code from 0.
+/// A way in which the holders may differ from the log after the calls. Each makes the command exit with an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Doubt {
-    /// They sign before the epoch that was asked for.
+    /// The holders sign before the epoch that was asked for.
     MissedEpoch,
     /// Only the log waits for a later epoch.
     ShorterWait,
-    /// Only they wait for a later epoch.
+    /// Only the holders wait for a later epoch.
     LongerWait,
-    /// They refuse the source of a stalled chain.
+    /// The holders refuse votes with the source epoch of a stalled chain.
     RefusedSource,
 }
 
-/// The doubts to look for. A first epoch bounds the holders' wait from above, and a source is in doubt only
-/// if nobody has named or read the justified epoch.
+/// The doubts that the command must check for after its calls.
+///
+/// `LongerWait` is left out if the operator has named the first epoch to sign for, because the holders were
+/// then told to wait no longer. `RefusedSource` applies only if the justified epoch was neither given nor read
+/// from a beacon node.
 pub fn doubts(
     asks_log: bool,
     names_first_epoch: bool,

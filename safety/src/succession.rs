@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Descent {
     pub cluster: ClusterId,
-    /// All clusters that had its keys before it.
+    /// All clusters that had the same keys before this one.
     pub predecessors: BTreeSet<ClusterId>,
-    /// When it was restored; 0 if it was formed anew.
+    /// When this cluster was restored; 0 if it was formed anew.
     pub restored_ms: u64,
 }
 
@@ -53,7 +53,7 @@ impl Descent {
 pub struct Notice {
     pub descent: Descent,
     pub resumed_ms: u64,
-    /// Whether the sender's cluster is signing. A restore that was given up is not: it lacks its
+    /// Whether the sender's cluster is signing. The cluster of an abandoned restore does not sign: it lacks its
     /// quorum, or is paused when it runs again.
     pub is_signing: bool,
 }
@@ -77,11 +77,11 @@ pub struct Neighbours {
 pub struct Recipient<'a> {
     pub descent: &'a Descent,
     pub now_ms: u64,
-    /// When its process started.
+    /// When the node's process started.
     pub started_ms: u64,
-    /// Whether its cluster writes entries even while it is idle.
+    /// Whether the node's cluster writes entries even while it is idle.
     pub has_gap_rule: bool,
-    /// When the outage began after which its cluster is paused, if it still waits for the operator.
+    /// If the node's cluster is paused and waits for the operator, the start of the outage that caused the pause.
     pub paused_since_ms: Option<u64>,
     /// Whether the notice came in answer to a call to one of its own members, which shows that the
     /// successor has taken over that host.
@@ -127,12 +127,12 @@ impl Recipient<'_> {
 /// What a node of a predecessor says of itself when it is called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
-    /// It is ready, which takes a quorum, and has a key that is not held.
+    /// The node is ready, which takes a quorum, and has a key that is not held.
     Signs,
-    /// It is ready, and has held keys that may start by themselves.
+    /// The node is ready, and has held keys that may start by themselves.
     Waits,
     Idle,
-    /// It does not say, because it runs 0.5.0 or its certificate is revoked.
+    /// The node does not say, because it runs 0.5.0 or its certificate is revoked.
     Unsure,
 }
 
@@ -167,6 +167,7 @@ pub fn is_at_work(members: usize, answers: &[Answer], own: Answer) -> bool {
 pub struct Encounters {
     /// How many rounds in a row have met a signing predecessor.
     in_a_row: u8,
+    /// Whether a round has found no predecessor signing, and this node was ready in every round since.
     was_first: bool,
 }
 

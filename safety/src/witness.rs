@@ -37,12 +37,11 @@ pub struct Witness {
 /// What a node tells its peers about time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Report {
-    /// Its wall clock.
+    /// The node's wall clock.
     pub clock_ms: u64,
-    /// Since this time it has run without a pause or a jump of its clocks.
+    /// The time since which the node has run without a pause or a jump of its clocks.
     pub running_since_ms: u64,
-    /// Since this time it has run without a pause or a jump, and has stored no entry with a later
-    /// time.
+    /// The time since which the node has run without a pause or a jump, and has stored no entry with a later time.
     pub quiet_since_ms: u64,
 }
 

@@ -9,12 +9,12 @@ use crate::primitives::LogPosition;
 /// What one peer acknowledged to this process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Acked {
-    /// The newest committed position on its disk.
+    /// The newest committed position on the peer's disk.
     pub committed: Option<LogPosition>,
     /// The newest term in which the peer voted for this node or followed it. The peer stored that
     /// term on disk before it answered.
     term: u64,
-    /// The newest position that it acknowledged in that term, committed or not.
+    /// The newest position that the peer acknowledged in `term`, committed or not.
     in_term: Option<LogPosition>,
 }
 

@@ -22,15 +22,15 @@ const LEASES_UNSEEN: u32 = 2;
 /// What one poll of another voter showed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VoterState {
-    /// It follows or leads, or may do so.
+    /// The voter follows or leads, or may do so.
     Active,
-    /// It hears no leader.
+    /// The voter hears no leader.
     Idle,
-    /// It has just started, and takes no part yet.
+    /// The voter has just started, and takes no part yet.
     Starting,
-    /// Its port refuses connections.
+    /// The voter's port refuses connections.
     Closed,
-    /// It refuses this node, or this node refuses it; it may follow or lead others.
+    /// The voter refuses this node, or this node refuses the voter. The voter may still follow or lead others.
     Refused,
     /// No answer.
     Silent,

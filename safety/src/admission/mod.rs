@@ -16,15 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What a voter's disk holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogStatus {
-    /// The end of its log.
+    /// The end of the voter's log.
     pub last: Option<LogPosition>,
-    /// Whether it has run without a break and holds every record that was committed.
+    /// Whether the voter has run without a break and holds every record that was committed.
     pub is_complete: bool,
-    /// Whether its disk is marked as one that may lack records.
+    /// Whether the voter's disk is marked as one that may lack records.
     pub is_doubted: bool,
-    /// See [`crate::witness::Report::quiet_for_ms`].
+    /// For how long the voter has run without storing an entry; see [`crate::witness::Report::quiet_for_ms`].
     pub quiet_for_ms: u64,
-    /// How far its clock is ahead of this node's.
+    /// How far the voter's clock is ahead of this node's.
     pub ahead_ms: i64,
 }
 

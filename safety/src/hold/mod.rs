@@ -32,7 +32,7 @@ pub enum HoldCause {
     Restore,
     /// A long silence of the log or of all keys of a kind, or a pause.
     Outage,
-    /// An outage with [`outage::EarlyVotes`].
+    /// An outage in which votes were refused as ahead of the clock; see [`outage::EarlyVotes`].
     EarlyVote,
 }
 
@@ -122,14 +122,14 @@ impl Group {
     }
 }
 
-/// What beacon nodes have shown of a held key. Only the operator can unblock a key: if silence did,
-/// the key would start during the other signer's next reboot.
+/// What beacon nodes have shown of a held key. Only the operator can unblock a key. If it were enough that the
+/// key is no longer seen, the key would start during the other signer's next reboot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum HoldState {
     Waiting,
-    /// Another key of its group was seen.
+    /// Another key of the same group was seen.
     Blocked,
-    /// It was live in this epoch.
+    /// The key itself was seen in this epoch.
     Seen(Epoch),
 }
 
@@ -157,9 +157,9 @@ impl Hold {
 
     /// The hold after a silence of the log that ends in the epoch `current`.
     ///
-    /// Such a silence may mean that clocks which were behind have just been set. A hold for early
-    /// votes was then dated too early, and the keys' own last aggregates would pass for another
-    /// signer's, so it restarts. Any other held key has signed nothing since the date of its hold.
+    /// Such a silence may mean that clocks which were behind have just been corrected. A hold for early votes
+    /// then has too early a date, and the keys' own last aggregates would be taken for another signer's, so
+    /// that hold restarts. Any other held key has signed nothing since the date of its hold.
     #[must_use]
     pub fn after_silence(self, current: Epoch) -> Self {
         if self.group.cause == HoldCause::EarlyVote && !self.is_blocked() {

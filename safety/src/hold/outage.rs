@@ -20,18 +20,19 @@ const CHECKS_APART_MAX_SLOTS: u64 = 2;
 /// What one node reports about its keys when the leader checks for an outage.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KeyReport {
+    /// Whether the node is ready to answer sign requests.
     pub serves: bool,
-    /// The time on its clock. Nodes of 0.5.0 do not report it.
+    /// The time on the node's clock. Nodes of 0.5.0 do not report it.
     pub now_ms: Option<u64>,
     pub whole_keys: u64,
     pub shares: u64,
-    /// For how many of its shares it has refused the last vote, for a reason that will not pass by
-    /// itself.
+    /// The number of keys for which the node's holder has a share, but keeps refusing votes.
     pub refused_shares: u64,
 }
 
 impl KeyReport {
-    /// Whether its clock is so far behind those in the `reports` that it refuses some votes in each epoch.
+    /// Whether this node's clock is so far behind the clocks in `reports` that the node refuses some votes in
+    /// each epoch.
     pub fn lags(self, reports: &[Self], clock: SlotClock) -> bool {
         let times_ms = cluster_time_ms(reports).zip(self.now_ms);
         times_ms.is_some_and(|(cluster_ms, own_ms)| {
@@ -64,7 +65,7 @@ fn cluster_time_ms(reports: &[KeyReport]) -> Option<u64> {
     serving.filter_map(|node| node.now_ms).min()
 }
 
-/// Whether these nodes can sign with no key of this kind, if a shared key takes `threshold` of them.
+/// Whether the reporting nodes are unable to sign with any key of this kind. A shared key needs `threshold` of them.
 ///
 /// A whole key needs a node that serves. A holder answers the others even if its own node does not serve,
 /// but it refuses every vote of an epoch that its clock has not reached.
@@ -87,20 +88,21 @@ pub fn signs_nothing(
 
 /// Whether the clients' votes come in time, or are refused as ahead of the clock.
 ///
-/// Clocks that are all behind, as after a power cut, agree with each other and leave no gap in the log. Only
-/// the clients show that the chain has gone on. A client whose own clock is ahead silences its keys just as well.
+/// If all nodes' clocks are behind, as after a power cut, they agree with each other and leave no gap in the
+/// log. Only the clients' requests then show that the chain has moved on. A client whose own clock is ahead has
+/// the same effect: its keys sign nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EarlyVotes {
     run: Option<Run>,
-    /// The epoch of the vote in time that has last ended a run.
+    /// The epoch in which a timely vote last ended a run of early votes.
     run_ended_in: Option<Epoch>,
 }
 
-/// Early votes, with none in time after them. Only such a vote or the operator ends a run: a pause of the
-/// client, or of the cluster, says nothing about their clocks.
+/// A series of early votes with no timely vote after them. Only a timely vote or the operator ends a run,
+/// because a pause of the client or of the cluster says nothing about their clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 enum Run {
-    /// It is still too short to hold running keys.
+    /// The run is still too short to put running keys on hold.
     Begun {
         at_ms: u64,
     },
@@ -108,9 +110,11 @@ enum Run {
 }
 
 impl EarlyVotes {
-    /// Takes this ruling into account. Other duties than votes are too rare to show that keys run.
+    /// Returns the state after the ruling on one duty. Only votes count, because other duties are too rare to
+    /// show that keys are signing.
     ///
-    /// `newest_ms` is the log's newest time. A clock that has gone back for a moment would count its correction.
+    /// `newest_ms` is the log's newest time, which does not go back with a clock. Otherwise the correction of a
+    /// clock that was briefly behind would count towards the length of the run.
     #[must_use]
     pub fn after_ruling(
         self,
@@ -129,7 +133,8 @@ impl EarlyVotes {
             },
             Ruling::Safe | Ruling::Refused(Violation::Held(_)) => Self {
                 run: None,
-                // The ceiling lets a vote pass just before its epoch, of which earlier ones were refused.
+                // A vote can pass the ceiling just before its epoch begins. Earlier votes for that epoch were
+                // refused, so the run counts as ending in that epoch.
                 run_ended_in: self
                     .run
                     .map(|_| current.max(target_epoch))
@@ -143,10 +148,12 @@ impl EarlyVotes {
         }
     }
 
-    /// What to remember if the running keys must be held now, which is once in a run.
+    /// Returns the new state if the run has now lasted so long that the running keys must be held, or else
+    /// `None`. That happens at most once in a run.
     ///
-    /// The votes of a running key are less than two epochs apart, so a client with a wrong clock gets no
-    /// other client's key held while that key signs. A key under a floor is silent, and its votes prove nothing.
+    /// The votes of a running key are less than two epochs apart, and each ends the run. So one client with a
+    /// wrong clock cannot cause a hold while another client's key signs. A vote that a floor refuses does not
+    /// end the run, because its key is silent too.
     pub fn holding_keys(self, clock: SlotClock, newest_ms: u64) -> Option<Self> {
         let Some(Run::Begun { at_ms }) = self.run else {
             return None;
@@ -157,10 +164,12 @@ impl EarlyVotes {
         })
     }
 
-    /// Whether no hold may end in this epoch, because the keys might not show themselves in it.
+    /// Whether early votes keep holds from ending in this epoch. A key that starts must be able to vote, so
+    /// that another signer can see it.
     ///
-    /// An earlier vote in time excuses no early one: the log cannot tell a second client from a clock that
-    /// has gone wrong since. Nor does a hold end in the epoch of the next vote in time, whose duty is over.
+    /// Holds stay during a run even if timely votes came before it, because the log cannot tell a second client
+    /// from a clock that has gone wrong since. They also stay in the epoch in which the run ends, because a
+    /// key's duty in that epoch may be over already.
     pub fn keeps_holds_in(self, current: Epoch) -> bool {
         self.barred_through(current) >= Some(current)
     }
@@ -175,8 +184,8 @@ impl EarlyVotes {
         run_ended_in.max(self.last_was_early().then_some(current))
     }
 
-    /// The cause of a hold that an outage begins. During a run of early votes the clocks may be wrong, whichever
-    /// kind of outage it is.
+    /// The cause to record when an outage puts keys on hold. During a run of early votes it is `EarlyVote` for
+    /// every kind of outage, because the clocks may be wrong.
     pub const fn hold_cause(self) -> HoldCause {
         if self.last_was_early() {
             HoldCause::EarlyVote
@@ -200,15 +209,15 @@ impl EarlyVotes {
 /// state, so that it outlasts a change of leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Outage {
-    /// When it began, moved later by the pauses between its parts, so that those do not count
-    /// towards its length.
+    /// When the outage began. The time is moved later by the breaks between the outage's parts, so that those
+    /// do not count towards its length.
     pub since_ms: u64,
     /// When keys can vote again; `None` while the leaders report that no key can sign.
     pub until_ms: Option<u64>,
     /// The last epoch in which a leader's report of this outage has held the keys.
     pub held_in: Option<Epoch>,
-    /// Whether its last part was the hold of the returning keys. The end of such a part does not
-    /// keep other groups from starting in the same epoch.
+    /// Whether the last part of the outage was the time for which the returning keys were held. The end of such
+    /// a part does not keep other groups from starting in the same epoch.
     pub ends_with_hold: bool,
 }
 

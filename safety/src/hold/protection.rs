@@ -35,8 +35,8 @@ impl Wish {
 
 /// Whether a node turns the protection on.
 ///
-/// A cluster that `may_be_signing` waits for a beacon node's usable answer. Otherwise a wrong URL would
-/// turn its next outage into one that lasts until the operator comes.
+/// A cluster that `may_be_signing` waits for a usable answer from a beacon node. Otherwise, with a wrong URL,
+/// the keys would stay held after the next outage until the operator steps in.
 pub fn turns_on(wish: Wish, may_be_signing: bool, has_usable_beacon_node: bool) -> bool {
     wish == Wish::On && (has_usable_beacon_node || !may_be_signing)
 }

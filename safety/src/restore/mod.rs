@@ -26,8 +26,9 @@ pub const fn loses_key(is_restored: bool, deletions: u64, deletions_of_any_sourc
     !is_restored && deletions >= deletions_of_any_source
 }
 
-/// Whether the `running` nodes may be signing, so that only a flag of its own lets a restore stop
-/// them. One that is none of the known `members` shows that those are outdated, and prove nothing.
+/// Whether the `running` nodes may form a quorum and sign. A restore then needs a special flag to stop them. A
+/// running node that is not among the known `members` counts as a possible quorum, because it shows that the
+/// list is outdated.
 pub fn may_have_quorum(members: &BTreeSet<u64>, running: &BTreeSet<u64>) -> bool {
     has_majority(members, running) || !running.is_subset(members)
 }
@@ -35,30 +36,31 @@ pub fn may_have_quorum(members: &BTreeSet<u64>, running: &BTreeSet<u64>) -> bool
 /// What a machine shows of the clusters that have used it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Traces {
-    /// The cluster of its node's configuration.
+    /// The cluster named in the configuration of the machine's node.
     pub installed: Option<ClusterId>,
     pub is_running: bool,
-    /// The cluster of the latest files of a node: a disk without a configuration, or what was moved away.
+    /// The cluster that the latest leftover files of a node belong to. Those are a disk without a
+    /// configuration, or files that were moved away.
     pub remains: Option<ClusterId>,
-    /// The clusters for whose sake its nodes were stopped.
+    /// The clusters whose restores have stopped a node on this machine.
     pub successors: Vec<ClusterId>,
 }
 
 /// What a restore does about a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Clearance {
-    /// It has a node of the new cluster.
+    /// The machine has a node of the new cluster.
     Restored,
-    /// Its node is stopped for good, and the files are moved away.
+    /// The machine's node is to be stopped for good, and its files moved away.
     SetAside,
-    /// No old node is found. One may yet run there, as in a container.
+    /// No old node is found, although one may run there unseen, as in a container.
     NotFound,
     /// A cluster that this restore does not know may have the same keys.
     Rival(ClusterId),
 }
 
 impl Traces {
-    /// `replaced` are the clusters whose place the `new` one takes.
+    /// Decides what the restore does about this machine. `replaced` are the clusters whose place the `new` one takes.
     pub fn clearance(self, new: ClusterId, replaced: &BTreeSet<ClusterId>) -> Clearance {
         if self.installed == Some(new) {
             return Clearance::Restored;
@@ -77,7 +79,8 @@ impl Traces {
     }
 }
 
-/// A cluster's id is restored once. No fence tells two clusters with the same id apart.
+/// Whether a cluster may be restored under the id `new`. Each id may be used only once, because the fence that
+/// stops a replaced cluster cannot tell two clusters with the same id apart.
 pub fn may_restore(
     new: ClusterId,
     was_resumed: bool,
@@ -97,14 +100,15 @@ pub const fn may_resume_beside_lost_node(old_is_protected: bool, new_is_protecte
 /// A machine on which a restore has put a node, or would have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NewHost {
-    /// It has no such node, or one that still waits for its floor.
+    /// The machine has no node of the new cluster, or one that still waits for the resume.
     NeverSigned,
-    /// It does not answer, or its disk cannot be read.
+    /// The machine does not answer, or its disk cannot be read.
     Unknown,
     Resumed,
 }
 
-/// The old cluster knows nothing of what a resumed one has signed or deleted.
+/// Whether this host allows the restore to be taken back. A host that was resumed does not, because the old
+/// cluster knows nothing of what the new one has signed or deleted.
 pub fn may_go_back(host: NewHost, is_switched_off: bool) -> bool {
     match host {
         NewHost::NeverSigned => true,

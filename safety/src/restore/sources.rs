@@ -7,17 +7,19 @@ use super::Clearance;
 
 /// How recently the cluster of a source has run. The greatest is the one to restore.
 ///
-/// The nodes of a cluster that was replaced may have come back and run on, so its time counts only
-/// among clusters that are alike in that.
+/// `is_current` is compared first, and `newest_ms` only breaks a tie. The time alone would mislead, because the
+/// nodes of a replaced cluster may have come back and written later entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Recency {
-    /// No later cluster is known to have signed in its place.
+    /// Whether no later cluster is known to have signed in the place of the source's cluster.
     pub is_current: bool,
     pub newest_ms: u64,
 }
 
-/// The source whose cluster is restored. If that cluster was restored itself, it has what it was restored
-/// from. The sources of all other clusters give only their deletions.
+/// Returns the source with the greatest [`Recency`], and so in effect picks the cluster to restore. The caller
+/// merges all sources of that cluster, and takes only the deletions from the sources of other clusters.
+///
+/// If the chosen cluster came from a restore itself, its state already includes the sources of that restore.
 pub fn choose<T>(sources: impl Iterator<Item = T>, recency: impl Fn(&T) -> Recency) -> Option<T> {
     sources.max_by_key(recency)
 }
@@ -25,17 +27,17 @@ pub fn choose<T>(sources: impl Iterator<Item = T>, recency: impl Fn(&T) -> Recen
 /// Whether a restore may go on with this backup.
 ///
 /// A backup of another cluster than the chosen one may have deletions that the chosen one lacks, and the
-/// reverse. Only if an earlier restore has used this very backup is it known to be the older.
+/// reverse. Such a backup is known to be the older of the two only if an earlier restore has used it.
 pub const fn may_use_backup(is_of_chosen_cluster: bool, was_restored_from: bool) -> bool {
     is_of_chosen_cluster || was_restored_from
 }
 
-/// Whose deletions still keep a key out, once the first node is restored.
+/// Which sources' deletions still keep a key out of the new cluster, once the first node is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeededDeletions {
-    /// Those of the sources that [`choose`] takes now.
+    /// Whether to heed the deletions in the sources of the cluster that [`choose`] picks now.
     pub of_chosen_sources: bool,
-    /// Those of every source that has turned up since the first node was restored.
+    /// Whether to heed the deletions in sources found since the first node was restored.
     pub of_late_sources: bool,
 }
 
@@ -54,7 +56,7 @@ impl HeededDeletions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sight {
     Silent,
-    /// It answers, but cannot be looked at, as when the login is refused.
+    /// The host answers, but cannot be inspected, as when the login is refused.
     Unreadable,
     Seen {
         clearance: Clearance,
@@ -63,7 +65,9 @@ pub enum Sight {
 }
 
 impl Sight {
-    /// Whether that word alone would keep the restore from an old disk, which may record deletions.
+    /// Whether the restore would skip an old disk only because the operator says that its host is switched off.
+    /// Such a disk may record deletions. `is_disk_ignored` says that the operator has also asked to ignore the
+    /// disk.
     pub fn skips_disk(self, is_disk_ignored: bool) -> bool {
         let may_have_disk = match self {
             Self::Silent => false,

@@ -121,7 +121,7 @@ pub enum FloorCause {
     /// The cluster may have lost records where no gap shows it: the gap rule was off, or the node
     /// started from a copied disk.
     Restart,
-    /// A key was imported under rules version 5, which trusted a recent history.
+    /// A key was imported under rules version 5. At that time, only a key without a recent history got a floor.
     Import,
     /// The operator resumed the cluster.
     Resume,

@@ -59,9 +59,9 @@ pub enum Ruling {
 /// Why a history allows a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Allowed {
-    /// It conflicts with no record.
+    /// The message conflicts with no record.
     New,
-    /// It equals the newest record.
+    /// The message equals the newest record.
     Repeat,
 }
 
@@ -334,9 +334,9 @@ pub struct ImportedAttestation {
 /// A global limit as Web3Signer has it: nothing at or above it is signed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HighWatermark {
-    /// Source and target epochs must stay below.
+    /// Source and target epochs must be below this epoch.
     pub epoch: Epoch,
-    /// Block slots must stay below.
+    /// Block slots must be below this slot.
     pub slot: Slot,
 }
 

@@ -16,17 +16,17 @@ use crate::timeline::operator::is_long_ago;
 /// Whether the cluster has a threshold key, by the log and by the holders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Custody {
-    /// The log lists it, and the holders confirm that.
+    /// The log lists the key, and the holders confirm that.
     Held,
-    /// The log lists it, but too few holders have had a share, as after a restore.
+    /// The log lists the key, but too few holders have had a share, as after a restore.
     Unconfirmed,
-    /// The log lists it, but a holder says that it was deleted.
+    /// The log lists the key, but a holder says that it was deleted.
     PartlyDeleted,
-    /// The log lacks it, but the holders may sign with it.
+    /// The log lacks the key, but the holders may sign with it.
     Stray,
-    /// Nobody who answers has it, but a holder is silent.
+    /// Nobody who answers has the key, but a holder is silent.
     Unknown,
-    /// It cannot sign here before it is imported.
+    /// The key cannot sign here before it is imported.
     Absent,
 }
 

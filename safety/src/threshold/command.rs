@@ -33,7 +33,7 @@ pub enum Obstacle {
         silent: Vec<usize>,
         ahead: Vec<usize>,
     },
-    /// These holders know of a set, too few of whose holders have reported.
+    /// The holders in `named_by` remember a set of holders of which too few have reported.
     OtherHolders { named_by: Vec<usize> },
 }
 
@@ -56,8 +56,8 @@ pub fn is_dealt(reports: &[Option<Report>]) -> bool {
             .all(|report| report.as_ref().is_some_and(has_share))
 }
 
-/// Whether a threshold of one dealing is among these holders, so that they can sign, or can finish
-/// the import that has stopped them.
+/// Whether enough of these holders belong to one dealing to reach its threshold. They can then sign, or can
+/// finish the import that has stopped them.
 pub fn has_enough_holders(reports: &[Option<Report>]) -> bool {
     let shares = || {
         reports
@@ -264,9 +264,9 @@ impl<'a> Credible<'a> {
         }
     }
 
-    /// (g) Checks that a threshold has stopped of every set that any holder remembers. Then the
-    /// rest of the set cannot sign, and for each of its signatures, an honest holder that knows of
-    /// it has reported.
+    /// (g) Checks that, in every set that any holder remembers, at least a threshold of holders has stopped.
+    /// Then the rest of the set cannot sign, and for each of the set's signatures, an honest holder that knows
+    /// of it has reported.
     fn check_sets(&self, are_others_stopped: bool) -> Result<(), Obstacle> {
         let stopped: BTreeSet<HolderId> = self
             .reports

@@ -200,8 +200,8 @@ impl Record {
 
         merge_history(watermarks, recent, merged);
 
-        // The new floor replaces the old one, which was for an earlier moment, unless it came from
-        // a wrong clock.
+        // The new floor replaces the old one. That loses nothing: the old floor was for an earlier moment, or
+        // else it came from a wrong clock.
         self.floor = holder.import_floor(order.at_ms).map(|marks| {
             let floor = ActiveFloor {
                 marks,

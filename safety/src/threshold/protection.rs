@@ -93,7 +93,7 @@ pub fn may_raise(reports: &[Option<Report>], history: &HistoryImport) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Inclusion {
     Included,
-    /// It may need the raise, but only the holder at this position knows it, or none does.
+    /// The key may need the raise, but only the holder at this position knows the key, or no holder does.
     Doubtful(Option<usize>),
     LeftOut,
 }

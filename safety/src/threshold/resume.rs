@@ -1,5 +1,5 @@
-//! The floor of `cluster resume` at the holders. Each keeps one for all of its keys, so it also covers
-//! shares that come later. Only the operator's resume at an earlier epoch can shorten it.
+//! The floor that `cluster resume` sets at the holders. Each holder keeps one such floor for all of its keys,
+//! so it also covers shares that come later. Only the operator's resume at an earlier epoch can shorten it.
 //!
 //! Unless it is said otherwise, `reports` are those on [`ALL_KEYS`], one for each listed holder.
 
@@ -13,10 +13,11 @@ use crate::slashing::{ActiveFloor, Floor, FloorCause};
 use crate::timeline::operator::{AHEAD_MAX, earliest_resumption, is_long_ago};
 use serde::{Deserialize, Serialize};
 
-/// No validator has this key. A holder keeps and reports the floor in its record.
+/// A placeholder that is no validator's key. A holder keeps and reports the floor of `cluster resume` in the
+/// record of this key.
 pub const ALL_KEYS: PublicKey = PublicKey([0; PublicKey::LENGTH]);
 
-/// What a command tells the holders about that floor.
+/// The limits between which a command tells the holders to keep the floor of `cluster resume`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bounds {
     pub at_least: Option<Floor>,
@@ -26,8 +27,9 @@ pub struct Bounds {
 impl Bounds {
     /// The bounds of `cluster resume`. An `epoch` of 0 stands for the earliest one.
     ///
-    /// Only the end of a pause brings a new floor. But any member can end a pause first, so otherwise the
-    /// holders catch up with each other, and with the `logged` floor as far as the operator has asked.
+    /// Only the end of a pause sets a new floor. But any member can end a pause before the operator does. So
+    /// outside a pause, the holders' floors are still raised to the highest that two of them have, and to the
+    /// `logged` floor as far as `epoch` allows.
     pub fn of_resume(
         reports: &[Option<Report>],
         epoch: Option<Epoch>,
@@ -51,8 +53,9 @@ impl Bounds {
             .chain(kept)
             .max_by_key(|floor| floor.target);
         Self {
-            // A low source allows a surround vote. Any member can choose the log's, and can hide a pause
-            // that has outdated the holders'. So only this resume's justified epoch lowers it again.
+            // Use the default source, because a low one allows a surround vote. Any member can choose the
+            // source in the log, and can hide a pause that has made the holders' source outdated. So only the
+            // justified epoch of this resume lowers the source again.
             at_least: last.map(|floor| Floor {
                 source: floor.target.saturating_sub(1),
                 ..floor
@@ -70,8 +73,9 @@ impl Bounds {
         }
     }
 
-    /// Whether the `logged` floor has the source of a stalled chain, the holders refuse it under these bounds,
-    /// and no votes show that the stall has ended. Any member can choose it, so it only raises a doubt.
+    /// Whether the holders may be refusing the votes of a stalled chain: the `logged` floor has such a chain's
+    /// low source, these bounds refuse that source, and no votes show that the stall has ended. Any member can
+    /// choose the logged floor, so the result is only reported as a doubt.
     pub fn refuse_source<'a>(
         self,
         logged: Floor,
@@ -93,7 +97,8 @@ impl Bounds {
         is_refused && !validators.any(has_passed)
     }
 
-    /// What a holder has to be told before it gets a share, because it is new or has missed a resume.
+    /// The bounds to send before shares are dealt, if a holder lacks the floor because it is new or has missed
+    /// a resume.
     pub fn before_dealing(reports: &[Option<Report>]) -> Option<Self> {
         let floor = confirmed_floor(reports)?;
         let lacks_it = |report: &Report| {
@@ -152,7 +157,7 @@ impl Bounds {
         self.at_least.is_some() && logged.target > self.first_epoch()
     }
 
-    /// No floor lasts longer than this one after a resume with these bounds, in the log or at the holders.
+    /// An upper limit on all floors, in the log and at the holders, after a resume with these bounds.
     pub fn latest_floor(self, reports: &[Option<Report>], logged: Option<Floor>) -> Option<Floor> {
         let limit = self.at_most.or_else(|| floor_before(reports, 0));
         let floors = [logged, limit, self.at_least].into_iter().flatten();
@@ -202,9 +207,10 @@ impl Record {
     }
 }
 
-/// Whether the recent votes in the reports on a `validator` are those of a stalled chain, which this
-/// floor would refuse. Imports and repairs raise watermarks too, so they are no reason to weaken a floor
-/// that still lasts.
+/// Whether `floor` would refuse a `validator`'s recent votes, because they have the low source of a stalled chain.
+///
+/// Always `false` while the holders have a floor in force. Imports and repairs raise watermarks too, so
+/// watermarks are no reason to weaken such a floor.
 pub fn would_stop_votes(
     reports: &[Option<Report>],
     validator: &[Option<Report>],
@@ -270,12 +276,14 @@ pub(super) fn has_floor(report: &Report, floor: Floor) -> bool {
     report.record.floor.is_some_and(|held| covers(held, floor))
 }
 
-/// The source counts too: one that was right before another pause allows a surround vote after it.
+/// Whether `floor` is at least as strict as `other`. The source is compared too, because a source that was
+/// right before another pause allows a surround vote after it.
 fn covers(floor: ActiveFloor, other: Floor) -> bool {
     floor.marks.max(other) == floor.marks
 }
 
-/// Keeps a source that the operator has corrected, unless that lies above the limit's too.
+/// Lowers `floor` to `limit` if it lasts longer. A source that the operator has corrected is kept, unless it is
+/// above the limit's source.
 fn shortened(floor: Floor, limit: Option<Floor>) -> Floor {
     match limit.filter(|limit| !limit.reaches(&floor)) {
         Some(limit) => Floor {

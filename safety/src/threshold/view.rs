@@ -27,12 +27,12 @@ pub enum Listing {
 /// What the operator has to settle about a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dispute {
-    /// The log has it whole, but a holder has had an order for it.
+    /// The log lists the key as whole, but a holder has had an order for it.
     NotWhole,
     Stray,
     PartlyDeleted,
     Unconfirmed,
-    /// See [`is_unconfirmed_deletion`].
+    /// The log lacks the key, and only one holder says that it was deleted; see [`is_unconfirmed_deletion`].
     UnconfirmedDeletion,
 }
 
@@ -74,7 +74,7 @@ impl KeyView {
         Custody::of(&self.reports, true) == Custody::Held
     }
 
-    /// See [`is_held_by_most`].
+    /// Whether the holders confirm the key, even if a single one says that it was deleted.
     pub fn is_held_by_most(&self) -> bool {
         is_held_by_most(&self.reports)
     }
@@ -91,7 +91,7 @@ impl KeyView {
         self.is_whole() && !self.reports.contains(&None) && !self.may_have_left()
     }
 
-    /// See [`is_dealt`].
+    /// Whether all listed holders, and no others, have shares of one dealing.
     pub fn is_dealt(&self) -> bool {
         is_dealt(&self.reports)
     }
@@ -103,12 +103,14 @@ impl KeyView {
         is_own && !self.reports.contains(&None) && !self.is_dealt()
     }
 
-    /// See [`spare_holders`].
+    /// How many more holders may fail before the key stops attesting; `None` if too few can sign now.
+    /// `vouched_for` counts further holders, which could not be asked.
     pub fn spare_holders(&self, vouched_for: usize) -> Option<usize> {
         spare_holders(&self.reports, vouched_for)
     }
 
-    /// See [`best_dealing`].
+    /// The positions of the holders that attest with shares of one dealing, and that dealing's threshold; see
+    /// [`best_dealing`].
     pub fn best_dealing(&self) -> Option<(Vec<usize>, usize)> {
         best_dealing(&self.reports)
     }
@@ -143,12 +145,12 @@ impl KeyView {
         reports.any(|report| report.record.share.is_some() && is_floor_stuck(report, &self.reports))
     }
 
-    /// See [`is_history_enforced`].
+    /// Whether the holders refuse every message that conflicts with `history`.
     pub fn holders_enforce(&self, history: &HistoryImport) -> bool {
         is_history_enforced(&self.reports, history)
     }
 
-    /// See [`missed_deletion`].
+    /// The deletion that the holder at this position has missed, and is to be told of; see [`missed_deletion`].
     pub fn missed_deletion(&self, position: usize) -> Option<Stop> {
         self.reports.get(position)?;
         missed_deletion(&self.reports, position)

@@ -32,8 +32,8 @@ pub const LONG_GAP_MS: u64 = 3_600_000;
 /// have the effect that it had when it was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Edition {
-    /// Rules version 5, which takes the time before genesis for slot 0, and pauses only if records
-    /// may be lost.
+    /// Rules version 5. Under it, the time before genesis counts as slot 0, and the cluster pauses only if
+    /// records may be lost.
     Rules5,
     Current,
 }
@@ -64,10 +64,10 @@ pub struct Silence {
     pub clock: SlotClock,
     pub since_ms: u64,
     pub until_ms: u64,
-    /// The last epoch that its floor covers, if records may have been lost.
+    /// The last epoch that the floor after this silence covers, if records may have been lost.
     pub floor_target: Option<Epoch>,
-    /// Whether its floor and that of the gap before cover successive epochs, as in a crash loop. A key
-    /// whose duties came late in those has not voted in between.
+    /// Whether the floor after this silence and the floor of the previous gap cover successive epochs, as in a
+    /// crash loop. A key whose duties came late in those epochs has not voted in between.
     pub prolongs_floor: bool,
 }
 
@@ -76,7 +76,8 @@ pub struct Silence {
 pub struct TimeNote {
     /// The settings from this entry on; `None` turns the ceiling and the gap rule off.
     pub rules: Option<TimeRules>,
-    /// See [`crate::witness::quiet_since`].
+    /// The time since which a quorum has stored no entry, or all voters have been running. It can prove that a
+    /// silence has lost no record; see [`crate::witness::quiet_since`].
     pub quiet_since_ms: Option<u64>,
     /// The leader's term: see [`Lineage::branch_term`].
     pub term: u64,

@@ -19,7 +19,7 @@ pub const AHEAD_MAX: u64 = 225;
 /// What is known about a key that is being imported.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NewKey {
-    /// The epoch in which its history ends, if it has one.
+    /// The epoch in which the key's history ends, if it has one.
     pub last_signed: Option<Epoch>,
     /// Whether the importer has itself just stopped the signer that wrote this history.
     pub is_signer_stopped: bool,
@@ -107,7 +107,7 @@ impl Justified {
 /// Why an epoch is not the highest one that the chain has justified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotJustified {
-    /// It is later than this, the current epoch.
+    /// The epoch lies in the future. The value is the current epoch.
     InFuture(Epoch),
     /// The cluster has signed a vote with this higher source, so a beacon node had justified that.
     BelowSigned(Epoch),

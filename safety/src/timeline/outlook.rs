@@ -40,7 +40,7 @@ impl FloorEnd {
 /// A vote that was refused only for a floor's source.
 #[derive(Debug, Clone, Copy)]
 pub struct BlockedVote {
-    /// See [`super::Timeline::blocked_vote`].
+    /// The source and target epochs of the refused vote, from [`super::Timeline::blocked_vote`].
     pub source_and_target: (Epoch, Epoch),
     /// The highest source of any vote that the cluster has signed.
     pub signed_source: Option<Epoch>,

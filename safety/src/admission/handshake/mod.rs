@@ -27,9 +27,9 @@ const REPORT_MAX: Duration = Duration::from_secs(10);
 /// What one member answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// It admits, or would admit, this node.
+    /// The member admits, or would admit, this node.
     Welcome,
-    /// It answers, but does not admit this node yet.
+    /// The member answers, but does not admit this node yet.
     HeldBack(String),
     /// No answer, or one that does not count.
     Silent(String),
@@ -44,7 +44,7 @@ pub struct Round {
     pub welcomed: BTreeSet<u64>,
     /// The members that did not answer, with reasons.
     pub silent: BTreeMap<u64, String>,
-    /// The members that do not admit it yet, with reasons.
+    /// The members that do not admit this node yet, with reasons.
     pub held_back: BTreeMap<u64, String>,
     /// Whether this node must stop.
     pub is_expelled: bool,
@@ -72,9 +72,9 @@ pub struct LocalView {
     pub voters: Vec<BTreeSet<u64>>,
     /// The end of this node's log.
     pub last: Option<LogPosition>,
-    /// See [`LogStatus::is_doubted`].
+    /// Whether this node's disk is marked as one that may lack records.
     pub is_doubted: bool,
-    /// See [`LogStatus::quiet_for_ms`].
+    /// For how long this node has run without storing an entry.
     pub quiet_for_ms: u64,
     /// Whether a gap in the log sets a floor.
     pub has_gap_rule: bool,
@@ -112,7 +112,7 @@ pub struct EntryTerms {
     /// Whether the node must move to a [`branch_term`](crate::lineage::Lineage::branch_term),
     /// because an absent voter may hold more records.
     pub starts_branch: bool,
-    /// See [`Admission::Enter`].
+    /// Until the node's own log reaches this position, the node votes only for candidates whose logs do.
     pub reach: Option<LogPosition>,
     /// Whether no other node holds more records, so that the next node to start may rely on this
     /// disk.
@@ -130,6 +130,7 @@ pub struct Handshake {
     silent: BTreeSet<u64>,
     /// Where each member's log ends, this node's included, and when that end was first seen.
     log_ends: BTreeMap<u64, (Option<LogPosition>, Duration)>,
+    /// Since when this node has lagged behind with no leader to catch up from.
     stranded_since: Option<Duration>,
 }
 
