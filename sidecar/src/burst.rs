@@ -29,12 +29,12 @@ use tokio::time::sleep;
 
 const BATCH_PATH: &str = "/api/v1/eth2/sign";
 
-/// How many equal requests may be under way singly. They leave without delay; only further ones
-/// show that there is a burst, and are gathered.
+/// How many equal requests may be under way without batching. These are sent at once; only further ones show
+/// that there is a burst, and are gathered.
 pub(crate) const ALONE_MAX: usize = 8;
 
-/// How long a batch waits for further requests at a time. It leaves after a step that has brought
-/// none, and at the latest after [`GATHER_STEPS_MAX`] steps.
+/// How long a batch waits for further requests in one step. The batch is sent after a step in which none has
+/// arrived, and at the latest after [`GATHER_STEPS_MAX`] steps.
 const GATHER_STEP: Duration = Duration::from_millis(1);
 const GATHER_STEPS_MAX: usize = 8;
 
@@ -67,14 +67,14 @@ struct Burst {
 #[derive(Default)]
 pub(crate) struct Bursts(Mutex<HashMap<Message, Burst>>);
 
-/// A request's part in its burst, until it is dropped.
+/// A guard that counts one request as part of its burst until it is dropped, and that receives the batch's answer.
 pub(crate) struct Seat<'a> {
     bursts: &'a Bursts,
     message: Message,
     outcome: Option<oneshot::Receiver<Outcome>>,
 }
 
-/// A new batch. The request that has opened it must see that it is [sent](Self::send).
+/// A new batch. The request that has opened it must call [`Self::send`].
 pub(crate) struct Batch {
     bursts: Arc<Bursts>,
     message: Message,
@@ -195,7 +195,7 @@ impl Batch {
         let count = || self.members.lock().len();
         for _ in 0..GATHER_STEPS_MAX {
             let before = count();
-            // Nothing marks the end of a burst, so a quiet step stands for it.
+            // Nothing marks the end of a burst, so a step without a new request is taken for its end.
             sleep(GATHER_STEP).await;
             if [before, KEYS_MAX].contains(&count()) {
                 break;

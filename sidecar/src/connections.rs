@@ -66,6 +66,7 @@ pub(super) struct Connections {
 /// The connections of one lane to one server.
 #[derive(Default)]
 struct Slot {
+    /// The index in `channels` of the connection that requests take first.
     present: usize,
     /// Each connection, with the TLS configuration that it was opened with. After a reload of the
     /// certificate, it is replaced.
@@ -80,7 +81,8 @@ impl Slot {
 }
 
 impl Connections {
-    /// The returned handle watches the certificate files. After a reload, requests use new connections.
+    /// Loads the client certificate. The returned handle watches its files, and after a reload, requests use
+    /// new connections.
     pub(super) fn new(files: ClientTls) -> Result<(Self, TlsHandle), Error> {
         let paths = vec![files.cert.clone(), files.key.clone(), files.ca.clone()];
         let (handle, tls) = TlsHandle::follow(paths, move || {

@@ -63,7 +63,7 @@ pub(super) struct Request {
 }
 
 impl Dispatcher {
-    /// The returned handle watches the certificate files.
+    /// Creates a dispatcher for `nodes`, and a handle that watches the certificate files.
     pub(super) fn new(
         nodes: Nodes,
         options: &ConnectOptions,
@@ -257,7 +257,7 @@ struct Notes {
     extra_servers: Vec<Server>,
     /// The last refusal or 5xx, which is passed on if nothing better comes.
     last_error_response: Option<Response>,
-    /// Why each node that was asked has failed, by index. `None` while it has the request.
+    /// Why each node that was asked has failed, by index. `None` while the node's answer is still awaited.
     reasons: BTreeMap<usize, Option<String>>,
 }
 
@@ -420,8 +420,8 @@ impl Dispatch<'_> {
         result
     }
 
-    /// Returns the answer, and lets later requests profit from the search: the connection that
-    /// answered becomes the present one, and the nodes that were passed over go last.
+    /// Returns the answer, and records the result of the search for later requests: the connection that
+    /// answered becomes the present one, and the nodes that were passed over are ranked last.
     fn learn_from(&self, found: Found<Response>) -> Response {
         let Route { node, connection } = found.route;
         let connections = &self.dispatcher.connections;

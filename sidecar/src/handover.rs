@@ -19,7 +19,7 @@ const SERVE_ON_MAX: Duration = Duration::from_secs(5);
 /// short because new connections wait meanwhile.
 const CLOSING_MAX: Duration = Duration::from_millis(500);
 
-/// Watches the requests of one listener.
+/// Counts the requests in flight on one listener, to find a quiet moment in which to stop.
 #[derive(Clone, Default)]
 pub(super) struct Handover {
     in_flight: watch::Sender<usize>,
@@ -31,7 +31,7 @@ pub(super) struct Handover {
     pub(super) stop: CancellationToken,
 }
 
-/// A request; counted until it is dropped.
+/// A guard that counts one request as in flight until it is dropped.
 pub(super) struct InFlight<'h>(&'h Handover);
 
 impl Handover {

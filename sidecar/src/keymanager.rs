@@ -64,7 +64,7 @@ pub(super) enum KeyManagerError {
 }
 
 impl KeyManager {
-    /// The returned handle watches the credential's files for changes.
+    /// Creates the key manager client, and a handle that watches the credential's files for changes.
     pub(super) fn new(
         nodes: Nodes,
         signing: CurrentDispatcher,

@@ -25,8 +25,8 @@ const RESERVED_FILES: usize = 1_024;
 /// The memory of an idle sidecar.
 const RESERVED_BYTES: u64 = 48 << 20;
 
-/// The memory to reckon with for each connection. A waiting request takes half of it, and the rest
-/// is for its socket and for the budget of bodies.
+/// The memory to allow for each connection. A waiting request takes half of it, and the rest is for its socket
+/// and for the budget of request bodies.
 const BYTES_PER_CONNECTION: u64 = 64 << 10;
 
 /// The range of the budget for all request bodies: enough for many small ones and a few blocks. One

@@ -80,8 +80,8 @@ impl Bound {
         }
     }
 
-    /// Like [`Self::new`], but takes a TCP socket from systemd or leaves it there. Also returns whether
-    /// the port will outlast this process.
+    /// Binds like [`Self::new`], but reuses the TCP socket that systemd has kept, or else gives systemd a copy
+    /// of the new one. Also returns whether the port will stay open after this process ends.
     pub(crate) async fn supervised(
         name: &str,
         listen: Listen,

@@ -144,7 +144,7 @@ impl Nodes {
             .unwrap_or_default()
     }
 
-    /// The node at this server.
+    /// The index of the node at this server, if it is configured.
     pub(crate) fn index_of(&self, server: &Server) -> Option<usize> {
         self.all.iter().position(|node| node.server == *server)
     }

@@ -29,8 +29,8 @@ pub struct ConnectOptions {
     /// The time allowed for an answer: from the arrival of an urgent request, and from the first
     /// attempt of any other. Nimbus gives up after 3 s in total.
     pub deadline: Duration,
-    /// How long a node that answers pings has a request to itself, before another node may be asked
-    /// too. A node counts as silent if a ping takes a quarter of this longer than its round trip.
+    /// How long to wait for a node that answers pings, before another node may be asked too. A node counts as
+    /// silent if a ping exceeds the node's usual round trip by a quarter of this time.
     pub try_timeout: Duration,
     /// Nodes whose round trips are within this of each other count as equally near.
     pub tie_margin: Duration,

@@ -23,9 +23,9 @@ use tokio::time::{Instant, timeout_at};
 pub(crate) enum SeenInstance {
     /// Not probed yet.
     Pending,
-    /// It never answered.
+    /// The node has never answered.
     Silent,
-    /// An answer that names no instance.
+    /// The node's answer names no instance.
     Unnamed,
     Instance(InstanceId),
 }

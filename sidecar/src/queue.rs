@@ -33,7 +33,7 @@ pub(crate) enum Class {
     Rest,
 }
 
-/// As much of a signing request, or of a batch, as tells its type.
+/// The fields of a signing request, or of a batch, that give its type.
 #[derive(Deserialize)]
 struct Typed {
     #[serde(rename = "type")]
@@ -46,9 +46,9 @@ struct Typed {
 pub(crate) struct Kind {
     pub(crate) class: Class,
     pub(crate) is_duty: bool,
-    /// Whether it is a vote of the kind that many keys cast alike.
+    /// Whether the request is a vote that many keys cast with the same message.
     pub(crate) comes_in_bursts: bool,
-    /// The deadline that it needs at least.
+    /// The shortest deadline that the request may be given.
     pub(crate) deadline_min: Duration,
 }
 
@@ -124,16 +124,19 @@ pub(crate) struct Queues {
     by_class: [Semaphore; Class::ALL.len()],
     admitted: AtomicUsize,
     capacity: usize,
-    /// See [`Handover::closing`](crate::handover::Handover::closing).
+    /// Cancelled when a handover to the next process closes the listener. Requests that are not urgent then
+    /// stop waiting for a place.
     closing: CancellationToken,
+    /// Cancelled when the sidecar stops. Requests of the least urgent class then stop waiting for a place.
     stop: CancellationToken,
 }
 
-/// A request that may wait; counted until it is dropped.
+/// A guard that counts one request against the capacity of the queues until it is dropped.
 pub(crate) struct Admitted<'q>(&'q Queues);
 
 impl Queues {
-    /// `capacity` is the number of requests of all classes, at the nodes or waiting.
+    /// Creates empty queues. `capacity` is the most requests, of all classes together, that may be at the nodes
+    /// or waiting.
     pub(crate) fn new(
         capacity: usize,
         closing: CancellationToken,
@@ -161,9 +164,9 @@ impl Queues {
 
     /// Waits for a place at the nodes, behind the earlier requests of the class.
     ///
-    /// `None` if the sidecar is stopping, and drops the backlog of this class. No duty is signed
-    /// until the sidecar is back, so a stop never waits for registrations. During a handover, new
-    /// votes wait at the port for the next process, so selection proofs are dropped too.
+    /// Returns `None` if the sidecar is stopping, and so drops the backlog of this class. No duty is signed
+    /// until the sidecar is back, so a stop never waits for registrations. During a handover, new votes wait at
+    /// the port for the next process, so selection proofs are dropped too.
     pub(crate) async fn place(
         &self,
         class: Class,

@@ -8,16 +8,15 @@ use tokio::time::Instant;
 /// have met a handshake or a busy machine.
 const PROBES_KEPT: usize = 8;
 
-/// How long a node goes last after a failure. No probe shortens that, because a node may answer probes
-/// but no duty.
+/// How long a node is ranked last after a failure. A successful probe does not shorten that time, because a
+/// node may answer probes but no duty.
 const PASSED_OVER_FOR: Duration = Duration::from_secs(30);
 
-/// How much longer than another's a node's round trip may be for it to count as near, in multiples
-/// of the tie margin.
+/// How far a node's round trip may exceed another's for the node to count as near, in multiples of the tie margin.
 const NEAR_MARGINS: u32 = 4;
 
-/// The step in which the nodes' loads of bulk requests are compared. The best node takes this many
-/// alone, so that a light load stays where it is quickest.
+/// The nodes' numbers of bulk requests are compared in steps of this size. So the best node gets this many
+/// before any other gets one, and a light load stays on the quickest node.
 const SPREAD_STEP: usize = 4;
 
 /// What is known about all nodes, by position.

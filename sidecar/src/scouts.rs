@@ -22,12 +22,13 @@ pub(crate) type Answers = BTreeMap<Route, AnswerTiming>;
 /// The scouts of one class of requests.
 pub(crate) struct Scouts {
     interval: Duration,
+    /// The earliest time at which the next request may become a scout.
     next_at: Mutex<Instant>,
     answers: watch::Sender<Answers>,
 }
 
 impl Scouts {
-    /// Scouts that leave at most once in each `interval`.
+    /// Lets at most one request in each `interval` become a scout.
     pub(crate) fn new(interval: Duration) -> Self {
         Self {
             interval,

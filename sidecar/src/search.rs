@@ -37,7 +37,7 @@ pub(crate) trait Transport {
 
     fn round_trip(&self, node: usize) -> Duration;
 
-    /// Returns `true` at the next sign of life, and `false` if the connection fails.
+    /// Pings the node on this route. Returns `true` at its next sign of life, and `false` if the connection fails.
     async fn ping(&self, route: Route) -> bool;
 
     /// Whether the request is a batch. As a scout, a batch sends only a *sample*: the same request
@@ -73,11 +73,10 @@ pub(crate) struct Found<A> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Terms {
     pub(crate) retry: RetryPolicy,
-    /// A node counts as silent if a ping takes this much longer than its round trip. A waiting
-    /// request pings its node every half of this time, so most requests are answered before their
-    /// first ping.
+    /// A node counts as silent if a ping exceeds the node's usual round trip by this time. A waiting request
+    /// pings its node at intervals of half this time, so most requests are answered before their first ping.
     pub(crate) silence: Duration,
-    /// How long a living node has the request to itself.
+    /// How long to wait for a node that answers pings, before another node may be asked too.
     pub(crate) patience: Duration,
     pub(crate) deadline: Instant,
 }
@@ -149,7 +148,7 @@ pub(crate) async fn search<T: Transport>(
 }
 
 impl<T: Transport> Search<'_, T> {
-    /// Returns whether the attempt is a hedge.
+    /// Records the start of an attempt on `route`. Returns whether the attempt is a hedge.
     fn begin(&mut self, route: Route) -> bool {
         let is_hedge = self.running().next().is_some();
         self.repeats += u32::from(self.tries(route) > 0);
@@ -248,7 +247,7 @@ impl<T: Transport> Search<'_, T> {
         }
     }
 
-    /// Pings the candidates in turn, each once the one before is silent.
+    /// Returns the first candidate that answers a ping. Each is pinged only once the one before it counts as silent.
     async fn first_living(&self) -> Option<Route> {
         let mut pings = FuturesUnordered::new();
         for route in self.candidates() {
@@ -307,7 +306,7 @@ impl<T: Transport> Search<'_, T> {
             if timeout(patience * 2, self.transport.ask_sample(route)).await == Ok(true) {
                 self.scouts.record_answer(route, asked_at);
             }
-            // A node that fails at once must not get samples faster than scouts.
+            // Wait even if the node has failed at once, so that samples are sent no more often than scouts.
             sleep_until(asked_at + patience).await;
         }
         pending().await

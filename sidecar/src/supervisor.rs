@@ -11,7 +11,7 @@ use std::os::fd::AsFd;
 
 const SOCKET_NAME: &str = "listen";
 
-/// How often the sidecar reports within the watchdog's time.
+/// How many times the sidecar reports to systemd's watchdog within the watchdog's timeout.
 const REPORTS_PER_TIMEOUT: u32 = 5;
 
 /// The socket that systemd passed to this process, if it listens on `address`. A socket on any

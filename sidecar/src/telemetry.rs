@@ -49,7 +49,7 @@ pub(super) fn describe() {
     describe_counter!(RELOADS, "Reloads of the certificate files by outcome");
 }
 
-/// A node's answer was passed back to a client.
+/// Counts a request for which a node's answer was passed back to the client.
 pub(super) fn count_response(status: StatusCode) {
     count_request(match status {
         _ if status.is_success() => "answered",
@@ -59,7 +59,7 @@ pub(super) fn count_response(status: StatusCode) {
     });
 }
 
-/// A client's request ended.
+/// Counts a client's request that has ended with this outcome.
 pub(super) fn count_request(outcome: &'static str) {
     counter!(REQUESTS, "outcome" => outcome).increment(1);
 }
@@ -77,23 +77,23 @@ impl Drop for OpenDuty {
     }
 }
 
-/// The duration of a forwarded request.
+/// Records the duration of a forwarded request.
 pub(super) fn record_duration(elapsed: Duration) {
     histogram!(DURATION).record(elapsed.as_secs_f64());
 }
 
-/// An attempt ended: `answered`, `redirected`, `refused`, `unavailable`, `failed`, or `dropped` because
-/// another one won.
+/// Counts an attempt that has ended: `answered`, `redirected`, `refused`, `unavailable`, `failed`, or `dropped`
+/// because another one won.
 pub(super) fn count_attempt(outcome: &'static str) {
     counter!(TRIES, "outcome" => outcome).increment(1);
 }
 
-/// A hedged attempt started (`begun`) or supplied the response (`won`).
+/// Counts a hedged attempt that has started (`begun`) or supplied the response (`won`).
 pub(super) fn count_hedge(outcome: &'static str) {
     counter!(HEDGES, "outcome" => outcome).increment(1);
 }
 
-/// Certificates were read again.
+/// Counts a reload of the certificates.
 pub(super) fn count_reload(ok: bool) {
     counter!(RELOADS, "outcome" => if ok { "done" } else { "failed" }).increment(1);
 }
@@ -109,7 +109,7 @@ pub(super) fn update_gauges(nodes: &Nodes, first: usize) {
     }
 }
 
-/// Keeps a node that is no longer an endpoint from showing its last state for ever.
+/// Sets the gauges of these nodes to 0, so that a node which is no longer an endpoint does not keep its last state.
 pub(super) fn clear_gauges(nodes: &Nodes) {
     for node in 0..nodes.len() {
         for name in [NODE_UP, NODE_CURRENT, NODE_FOREIGN] {

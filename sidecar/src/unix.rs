@@ -23,7 +23,7 @@ use tokio_util::task::TaskTracker;
 /// to 90 s (Go, reqwest).
 const HEAD_TIMEOUT: Duration = Duration::from_secs(100);
 
-/// Bytes of a request head.
+/// The size limit of a request head.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// The pause after a failed accept (no descriptors left). Retrying at once would burn a core.
