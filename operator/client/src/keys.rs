@@ -48,11 +48,11 @@ pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleRepor
 pub struct ImportTerms<'a> {
     /// The keys' signing history, as the text of an interchange file (EIP-3076).
     pub history: Option<&'a str>,
-    /// See [`ImportKeys::accept`].
+    /// The keys to import although they were deleted here or ran on two signers; see [`ImportKeys::accept`].
     pub accept: &'a [PublicKey],
-    /// See [`ImportKeys::justified_epoch`].
+    /// The highest justified epoch, which becomes the source epoch of the keys' floor.
     pub justified_epoch: Option<u64>,
-    /// See [`ImportKeys::allow_lower_source`].
+    /// Whether `justified_epoch` may be below the source of an attestation that the cluster has signed.
     pub allow_lower_source: bool,
     /// Whether the caller has itself just stopped the signer that wrote the history; see [`SIGNER_STOPPED`].
     pub is_signer_stopped: bool,

@@ -186,7 +186,9 @@ impl ClusterClient {
         })
     }
 
-    /// A client with the same identity for one endpoint only.
+    /// A client with the same TLS identity that calls only `endpoint`. It does not inherit the pinned instance
+    /// id, so it accepts whichever cluster answers there. Use [`Self::for_member`] if the node must be of this
+    /// cluster.
     pub fn only(&self, endpoint: &str) -> Self {
         let endpoints = vec![endpoint.trim_end_matches('/').to_owned()];
         Self {
@@ -198,7 +200,8 @@ impl ClusterClient {
         }
     }
 
-    /// Like [`Self::only`], but keeps the pinned instance id, so that a node of another cluster answers 421.
+    /// A client that calls only `endpoint`, and shares this client's pinned instance id. So unlike with
+    /// [`Self::only`], a node of another cluster refuses the call with status 421.
     pub fn for_member(&self, endpoint: &str) -> Self {
         Self {
             instance: Arc::clone(&self.instance),
@@ -343,7 +346,7 @@ impl ClusterClient {
         self.post_within(path, request, LONG_TIMEOUT).await
     }
 
-    /// [`Self::post`] with another deadline.
+    /// Posts a request like [`Self::post`], but with the given deadline.
     pub async fn post_within<T: DeserializeOwned>(
         &self,
         path: &str,

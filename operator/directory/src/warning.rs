@@ -34,7 +34,7 @@ pub enum Warning {
     },
     /// A generated file of the old directory was edited. The restored one has it as generated.
     EditNotCopied(PathBuf),
-    /// Two of three shares sign, so one dishonest host can get validators slashed.
+    /// Keys are split 2 of 3, so one dishonest host can get validators slashed.
     TwoOfThree,
     /// The change is made, but not recorded as a revision yet. `apply` records it too.
     RevisionNotRecorded { reason: String },

@@ -58,7 +58,7 @@ pub enum Refusal {
     // Changing the members.
     /// A change of members has to wait, for the enclosed reason. A run that only hands out files is still possible.
     ChangeMustWait(Box<Self>),
-    /// With the reason, if a node has not answered.
+    /// The cluster has no known leader. The text is the error of a node that has not answered, if there is one.
     NoLeader(Option<String>),
     UnknownMember(u64),
     NodeHasLeft(u64),
@@ -127,7 +127,7 @@ pub enum Remark {
     },
 
     // The cluster.
-    /// With the reason, if a node has not answered.
+    /// The cluster has no known leader. The text is the error of a node that has not answered, if there is one.
     NoLeader(Option<String>),
     /// What the status says of a cluster that is not healthy, although no step is left.
     Unhealthy(String),

@@ -103,7 +103,8 @@ impl Tools {
                     "{error}. If that id is used up, run `consigner init node HOST --replaces {id}`"
                 ),
             };
-        // An earlier token's file is replaced only now, so that a failure does not take that sign away.
+        // Replace an earlier token's file only now, so that a failure above leaves the sign that the node may
+        // have joined.
         let content = Zeroizing::new([token.token.0.as_bytes(), b"\n"].concat());
         durable::replace(&file, &content, SECRET)
             .with_context(|| batch::write_error_context(&file))?;

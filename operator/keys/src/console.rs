@@ -1,5 +1,5 @@
-//! The interface between a job and the operator. Jobs print nothing and read no input, so they pass events
-//! and questions to a [`Console`] that the caller supplies.
+//! The interface between a job and the operator. This crate does not print or prompt by itself. A job that
+//! reports progress or needs consent passes its events and questions to a [`Console`] that the caller supplies.
 
 use consigner_client::job::JobResult;
 use consigner_keys::source::Progress;

@@ -17,7 +17,8 @@ const SIGNALS: [SignalKind; 3] = [
 /// another that ends the process while this flag is set.
 static ENDS_ON_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// Whether a signal has come since [`defer`] was first called. That function hears none after its work.
+/// Whether a signal has come since [`defer`] was first called. The flag also records signals that come after
+/// the work, when `defer` no longer listens.
 static WAS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Runs `work` to its end, and calls `on_signal` for each SIGINT, SIGTERM or SIGHUP meanwhile. A

@@ -1,7 +1,8 @@
 //! Jobs on validator keys: import, repair, deletion, rewrap, and moves from and to Web3Signer.
 //!
-//! These jobs open keystores on the operator's machine, and can take hours. So besides returning a report,
-//! each tells a [`Console`] how far it is, and asks it before a step that could give a key two signers.
+//! Some of these jobs open keystores on the operator's machine, and can take hours. So every job but the
+//! deletion tells a [`Console`] how far it is. Imports and moves also ask it before a step that could give a
+//! key two signers.
 
 mod console;
 pub mod delete;

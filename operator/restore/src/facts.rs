@@ -39,7 +39,7 @@ pub(crate) struct Facts {
 /// The cluster and the nodes that a sidecar's profile names.
 pub(crate) struct Sidecar {
     pub cluster: ClusterId,
-    /// The peer addresses of its endpoints.
+    /// The peer addresses of the nodes that the profile names as endpoints.
     nodes: Vec<String>,
 }
 
@@ -48,10 +48,10 @@ pub(crate) struct Host {
     pub has_program: bool,
     /// The version of the host's program, if it differs from that of this program.
     pub other_version: Option<String>,
-    /// Whether it has a program that is too old for doppelganger protection.
+    /// Whether the host's program is too old for doppelganger protection.
     pub predates_protection: bool,
     pub is_running: bool,
-    /// A revocation list or a master key of its node that the directory lacks.
+    /// The name of a revocation list or a master key that the host's node has, and the directory lacks.
     pub newer_file: Option<String>,
     pub installed: Folder,
     /// The nodes that were moved away, the latest first.
@@ -62,7 +62,7 @@ pub(crate) struct Host {
 #[derive(Clone, Default)]
 pub(crate) struct Folder {
     pub path: String,
-    /// The node that its configuration names.
+    /// The node that the folder's configuration names.
     pub node: Option<NodeName>,
     pub disk: Option<Disk>,
     /// The cluster whose restore has moved these files away.

@@ -110,8 +110,9 @@ impl Job {
         !self.record.flags.ignored_disks.contains(host) && !self.switched_off.contains(host)
     }
 
-    /// The hosts whose disks are ignored, without those that this run names too late: the first node was
-    /// already restored from them, or they have a new node.
+    /// The hosts whose disks can still be ignored once the first node is restored. Those from earlier runs
+    /// stay. A host that this run adds counts only if the first node was not restored from its disk, and the
+    /// new cluster has no node on it.
     pub(crate) fn unused_ignored_disks(&self) -> BTreeSet<String> {
         let mut added = &self.record.flags.ignored_disks - &self.record.used_disks;
         added.retain(|name| self.node_on(name).is_none());

@@ -351,6 +351,8 @@ impl Site for Machines<'_> {
             .map(|()| None)
     }
 
+    /// Enables and starts whichever node `host` has. The first node's id serves only to name the service, whose
+    /// systemd unit is the same for every node.
     async fn start(&self, host: &str) -> Result<ManualStartCommand> {
         let node = Service::Node(self.job.first().id);
         for task in ["enable", "restart"] {

@@ -136,7 +136,7 @@ impl<E: Into<Error>> From<E> for Problem {
 /// Where the id of a cluster was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Trace {
-    /// The host runs a node of it, or its node was stopped for it.
+    /// This host runs a node of the cluster, or the host's node was stopped by that cluster's restore.
     Node(String),
     Disk(String),
     Sidecar(String),

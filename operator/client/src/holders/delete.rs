@@ -94,7 +94,7 @@ impl Holders<'_> {
         })
     }
 
-    /// See [`keys::stop_holders`].
+    /// Implements [`keys::stop_holders`]: orders the holders to stop signing with these keys, without changing the log.
     pub(crate) async fn stop(&self, keys: &[PublicKey]) -> Result<(), CallError> {
         for (key, outcome) in self.stop_for_deletion(keys).await? {
             outcome.map_err(|reason| refusal(format!("{key}: {reason}")))?;

@@ -90,7 +90,8 @@ impl Holders<'_> {
         Ok(statuses)
     }
 
-    /// See [`keys::objections`].
+    /// Implements [`keys::objections`] for threshold keys: returns the keys that an import would refuse, with
+    /// the reasons.
     pub(crate) async fn objections(
         &self,
         keys: &[PublicKey],

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 /// The maximum directory depth, which also stops symbolic link loops.
 const DEPTH_MAX: usize = 4;
 
-/// An empty or compressed file is assumed to be a failed or packed export, unless its name contains
-/// one of these words. Clients routinely leave such files empty or compress them.
+/// Words in the names of files that are not histories, and that clients routinely leave empty or compress. Such
+/// files are skipped. Any other empty or compressed file is taken for a failed or packed export.
 const NON_HISTORY_NAME_PARTS: &[&str] =
     &["lock", "journal", "wal", "shm", "log", "pass", "password"];
 

@@ -37,6 +37,7 @@ pub(super) struct DeletedKeys {
 pub(super) struct Sender<'a> {
     pub(super) importer: &'a Importer,
     pub(super) history: Option<&'a History>,
+    /// The keys to import although the cluster has deleted them, or their history proves two signers.
     pub(super) accept: &'a [PublicKey],
 }
 

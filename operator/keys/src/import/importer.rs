@@ -84,13 +84,14 @@ pub struct Importer {
     /// whole key, so none has to pass the trust check.
     threshold: Option<ClusterClient>,
     trust: Trust,
+    /// What the operator has said about the justified epoch.
     given: Justification,
     beacons: Beacons,
     /// The justified epoch that the beacon nodes last reported.
     justified_on_chain: Cell<Option<u64>>,
-    /// See [`ImportTerms::repairable`].
+    /// The threshold keys to which this import may give new shares, even if only the log lists them.
     pub(super) repairable: BTreeSet<PublicKey>,
-    /// See [`ImportTerms::splits_whole_keys`].
+    /// Whether threshold keys may replace the same keys that the cluster has whole.
     pub(super) splits_whole_keys: bool,
     weakest_used: Cell<Option<Encryption>>,
     may_have_delivered: Cell<bool>,
@@ -312,7 +313,8 @@ impl Importer {
             .collect())
     }
 
-    /// See [`cross_check::history::pass_to_holders`].
+    /// Gives the holders the log's signing records of these keys, because they do not know what a key has
+    /// signed while it was whole.
     pub(super) async fn pass_history_to_holders(
         &self,
         keys: &[PublicKey],

@@ -21,11 +21,14 @@ const BATCH_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The decryption in progress. It yields only the keys that the selection sends.
 pub(super) struct KeyOpener<'a> {
-    /// The keys to send, with their origins. Complete only after [`Self::name_all`].
+    /// The keys to send whose public keys are known so far, each with the file or secret that it comes from.
+    /// The map is complete only after [`Self::name_all`].
     pub(super) named: BTreeMap<PublicKey, String>,
     /// The keys in `named` that must not be sent after all, with the reasons.
     pub(super) refused: BTreeMap<PublicKey, String>,
+    /// Whether some source reveals its public keys only when it is decrypted.
     has_unnamed: bool,
+    /// The results that `name_all` has decrypted, and that are not forwarded yet.
     opened_early: VecDeque<Result<OpenedKey, KeyOutcome>>,
     loading: Loading,
     console: &'a dyn Console,

@@ -20,6 +20,7 @@ const NOT_HERE: &str = "not a key of this cluster";
 pub enum Scope {
     /// Every key of the sources.
     All,
+    /// Only the keys that the operator has listed.
     Named(BTreeSet<PublicKey>),
     /// The keys that the cluster already has.
     Repair,
@@ -34,7 +35,7 @@ pub(super) struct Selection {
     wants_fresh_shares: bool,
     /// The keys that the cluster has, and that need nothing.
     pub(super) complete: BTreeSet<PublicKey>,
-    /// The cluster's keys that need new shares, each with whether it signs now.
+    /// The cluster's keys that are due to get new shares. The value says whether the key can sign now.
     due: BTreeMap<PublicKey, bool>,
     /// The keys in `due` that the log lists, but the holders do not confirm.
     pub(super) unconfirmed: Vec<PublicKey>,
@@ -42,10 +43,10 @@ pub(super) struct Selection {
     pub(super) to_split: BTreeSet<PublicKey>,
     /// The keys that are not sent, and count as errors.
     refused: BTreeMap<PublicKey, String>,
-    /// The other keys that a holder knows, and that the log lacks.
+    /// The keys that the log lacks but a holder knows, each with the warning to show unless this run imports it.
     strays: BTreeMap<PublicKey, String>,
-    /// The keys that the holders confirm. Sending one counts as a repair and not as an addition, even if
-    /// the log lacks it, or one holder says that it was deleted.
+    /// The keys that the holders confirm as the cluster's, even if the log lacks them or one holder says that
+    /// they were deleted. Sending such a key counts as a repair, not as adding a key.
     held_by_most: BTreeSet<PublicKey>,
 }
 
