@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 const DATA_SCRIPT: &str = include_str!("scripts/on-host.sh");
 const SERVICE_SCRIPT: &str = include_str!("scripts/service.sh");
 
-/// Where [`DATA_SCRIPT`] keeps the files of former nodes.
+/// Where `on-host.sh` keeps the files of former nodes.
 pub const OLD_FILES: &str = "/var/lib/consigner-old";
 /// Where the first node's host gets the sources of a restore.
 pub const RESTORE_FILES: &str = "/var/lib/consigner-setup";
@@ -145,7 +145,7 @@ impl Login {
         Ok(String::from_utf8_lossy(&output).into_owned())
     }
 
-    /// Runs a task of [`DATA_SCRIPT`], and returns its output.
+    /// Runs a task of `on-host.sh`, and returns its output.
     pub async fn data_task(
         &self,
         goal: &Goal,

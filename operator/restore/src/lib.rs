@@ -5,7 +5,7 @@
 //! '---------------- nothing signs, and `--go-back` undoes it ---------------'
 //! ```
 //!
-//! [`run`] surveys the hosts, plans and acts. `plan.rs` chooses the *sources*: the backups and old disks to
+//! [`run()`] surveys the hosts, plans and acts. `plan.rs` chooses the *sources*: the backups and old disks to
 //! restore from. The planners do no I/O, and leave each decision that could make a second signer to
 //! [`consigner_safety::restore`]. [`first_node`] writes the data of the first node from those sources, on that
 //! node's machine.
