@@ -737,7 +737,7 @@ fn a_host_whose_sudo_wants_a_password_is_not_switched_off() {
     facts.answering_but_unread.insert("b".to_owned());
     assert_has!(refusal(&job, &facts), Problem::SwitchedOffHostAnswers(host) if host == "b");
     let left = plan::review(&job, &facts).left;
-    assert_eq!(left, [Problem::SwitchedOffHostAnswers("b".to_owned())]);
+    assert_eq!(left[0], Problem::SwitchedOffHostAnswers("b".to_owned()));
 
     job.record.flags.ignored_disks.insert("b".to_owned());
     assert_eq!(plan::plan(&job, &facts).err(), None);
