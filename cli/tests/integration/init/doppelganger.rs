@@ -4,7 +4,7 @@
 use super::beacon::Beacon;
 use super::site::{Site, assert_says};
 use super::threshold::cluster::Frozen;
-use super::threshold::life::printed_commands;
+use super::threshold::life::{printed_commands, restore_by_hand};
 use super::watched::{RESUME, STATUS, Watched};
 use crate::common::patiently;
 use crate::history::moves::{create_database, create_moves_table};
@@ -189,13 +189,12 @@ async fn a_block_outlasts_a_restore_and_the_correction_of_a_floor() {
     );
     let hosts = [(); 3].map(|()| format!("127.0.0.1:{}", reserve_nodes(1)));
     let hosts = hosts.join(",");
-    let steps = site.ends(
+    site.ends(
         0,
         &format!("init restore --dir cluster --to restored --host {hosts}"),
     );
-    let restore = printed_commands(&steps)
-        .into_iter()
-        .find(|line| line.contains("cluster restore"));
+    let steps = restore_by_hand(site, "restored");
+    let restore = printed_commands(&steps).find(|line| line.contains("cluster restore"));
     let restore = restore.unwrap().replace("--resume-at-epoch now", "");
     assert_says(&site.ends(0, &restore), &["1 keys were blocked"]);
 
