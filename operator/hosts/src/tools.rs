@@ -7,7 +7,7 @@
 use crate::remote::Login;
 use consigner_base::bail;
 use consigner_base::durable::{self, SECRET};
-use consigner_base::error::{Context as _, Result};
+use consigner_base::error::{Context as _, Error, Result};
 use consigner_client::ClusterClient;
 use consigner_client::job::JobError;
 use consigner_directory::goal::Goal;
@@ -85,7 +85,7 @@ impl Tools {
             })
             .await
         };
-        let formed = job.await.map_err(JobError::into_error)?;
+        let formed = job.await.map_err(failure_of("cluster init"))?;
         note_formed(&goal.dir, &formed.cluster.cluster_id);
         self.console.show(StepResult::Formed(&formed));
         Ok(())
@@ -193,7 +193,7 @@ impl Tools {
             self.console.notify(notice)
         })
         .await
-        .map_err(JobError::into_error)?;
+        .map_err(failure_of(command_of(change)))?;
         self.console
             .show(StepResult::MembersChanged(change, &members));
         Ok(())
@@ -210,7 +210,7 @@ impl Tools {
         // The repair defers signals until a batch is done. Undo that, so that the later steps can be interrupted.
         let was_signalled = interrupt::stop_deferring()?;
 
-        let report = report.map_err(JobError::into_error)?;
+        let report = report.map_err(failure_of("keys repair"))?;
         self.console.show(StepResult::Repaired(&report));
         if report.is_empty() || !report.is_complete() {
             bail!("`consigner keys repair` has failed for the reason above");
@@ -227,7 +227,7 @@ impl Tools {
             self.console.notify(notice)
         })
         .await
-        .map_err(JobError::into_error)?;
+        .map_err(failure_of("cluster resume --at-epoch now"))?;
         self.console.show(StepResult::Resumed(&resumption));
         if !resumption.is_complete() {
             bail!("`consigner cluster resume --at-epoch now` has failed for the reason above");
@@ -243,4 +243,24 @@ pub async fn await_health(goal: &Goal, wait: Duration) -> Result<Status> {
 
 fn connect(goal: &Goal) -> Result<ClusterClient> {
     admin_client(&goal.dir).map_err(JobError::into_error)
+}
+
+/// Adds the name of the command that does the same job, because the operator may want to run it alone.
+fn failure_of(command: &'static str) -> impl FnOnce(JobError) -> Error {
+    move |error| {
+        Error::new(format!(
+            "{error}\n`consigner {command}` has failed for the reason above"
+        ))
+    }
+}
+
+const fn command_of(change: &Change) -> &'static str {
+    match change {
+        Change::Add(_) => "cluster add",
+        Change::Replace(_) => "cluster replace",
+        Change::Promote(_) => "cluster promote",
+        Change::Move(_) => "cluster move",
+        Change::Remove(_) => "cluster remove",
+        Change::TransferLeader(_) => "cluster transfer-leader",
+    }
 }
