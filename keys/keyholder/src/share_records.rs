@@ -68,6 +68,10 @@ pub(crate) struct ShareRecords {
     shares: BTreeMap<PublicKey, (usize, SealedKey)>,
     sets: BTreeMap<usize, HolderSet>,
     own_keys: BTreeMap<[u8; 16], (Vec<usize>, OwnKey)>,
+    /// How often the records name each set, by its slot.
+    set_uses: BTreeMap<usize, usize>,
+    /// How many records have been written since the file was opened.
+    revision: u64,
 }
 
 impl ShareRecords {
@@ -99,6 +103,9 @@ impl ShareRecords {
             if !has_sets || (record.accepted_as.is_some() && !has_watermarks(key)) {
                 return Err(*slot);
             }
+            for set in record.set_slots() {
+                *loaded.set_uses.entry(set).or_default() += 1;
+            }
         }
 
         for (id, parts) in key_parts {
@@ -122,6 +129,11 @@ impl ShareRecords {
             }
         }
         Ok(loaded)
+    }
+
+    /// A number that changes whenever a record does.
+    pub(crate) const fn revision(&self) -> u64 {
+        self.revision
     }
 
     pub(crate) fn stored(&self, key: &PublicKey) -> Option<&StoredRecord> {
@@ -181,7 +193,14 @@ impl ShareRecords {
 
         let slot = self.records.get(&key).map(|(slot, _)| *slot);
         let slot = file.write(slot, &Entry::Record(key, stored.clone()));
-        self.records.insert(key, (slot, stored));
+        for set in stored.set_slots() {
+            *self.set_uses.entry(set).or_default() += 1;
+        }
+        let former = self.records.insert(key, (slot, stored));
+        for set in former.iter().flat_map(|(_, former)| former.set_slots()) {
+            self.set_uses.entry(set).and_modify(|uses| *uses -= 1);
+        }
+        self.revision += 1;
 
         if share.is_none()
             && let Some((slot, _)) = self.shares.remove(&key)
@@ -235,15 +254,17 @@ impl ShareRecords {
     /// Erases the sets and keys that nothing refers to, except `key_in_use`. All records and shares
     /// must have been synced.
     pub(crate) fn erase_unused(&mut self, file: &SlotFile, key_in_use: Option<[u8; 16]>) {
-        // Most orders find one of each, and need not look at every validator.
         if self.sets.len() > 1 {
-            let mut used = BTreeSet::new();
-            used.extend(self.all().flat_map(|(_, record)| record.set_slots()));
-            for (slot, _) in self.sets.extract_if(.., |slot, _| !used.contains(slot)) {
+            self.set_uses.retain(|_, uses| *uses > 0);
+            for (slot, _) in self
+                .sets
+                .extract_if(.., |slot, _| !self.set_uses.contains_key(slot))
+            {
                 file.erase(slot);
             }
         }
 
+        // There are several keys only during a rewrap, so most orders need not look at every share.
         if self.own_keys.len() > 1 {
             let mut used: BTreeSet<_> = key_in_use.into_iter().collect();
             used.extend(self.shares.values().map(|(_, sealed)| sealed.data_key));

@@ -182,16 +182,6 @@ pub struct ShareCounts {
     pub dealings: u32,
 }
 
-impl ShareCounts {
-    pub fn add_open(&mut self, share: ShareId) {
-        self.open += 1;
-        self.dealings = self
-            .dealings
-            .wrapping_add(u128::from_le_bytes(share.dealing.0) as u32);
-        self.holders = self.holders.max(share.holders);
-    }
-}
-
 /// A key under which a holder seals its shares. The master key wraps it like a data key, but only
 /// the holder's file has it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

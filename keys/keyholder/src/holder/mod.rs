@@ -4,18 +4,22 @@
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod orders;
+mod tally;
 #[cfg(test)]
 mod tests;
 
+use crate::share_records::ShareRecords;
 use crate::watermarks::Watermarks;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::Refusal;
 use consigner_keys::keyholder::shares::{
-    Declined, Host, IdProof, LISTED_KEYS_MAX, OwnKey, Partial, Partials, Questions, ShareStatus,
+    Declined, Host, IdProof, LISTED_KEYS_MAX, OwnKey, Partial, Partials, Questions, ShareCounts,
+    ShareStatus,
 };
 use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::{Share, ShareSigner};
 use consigner_keys::{PlainDataKey, unseal};
+use consigner_rules::primitives::HolderId;
 use consigner_rules::threshold::ShareId;
 use consigner_rules::threshold::holder::Holder;
 use consigner_rules::threshold::limits::{Forbidden, Purpose};
@@ -23,6 +27,7 @@ use consigner_rules::{PublicKey, Root, Signable};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use tally::{KeyState, Tally};
 use tokio::sync::Semaphore;
 
 /// How many threads may sign for each priority, so that none waits for another.
@@ -46,9 +51,22 @@ struct OpenShares {
     keys: BTreeMap<[u8; 16], (PlainDataKey, bool)>,
     /// The one that seals new shares.
     key_in_use: Option<[u8; 16]>,
+    /// `None` until the shares have been counted since the last were unsealed.
+    tally: Option<Tally>,
 }
 
 impl OpenShares {
+    fn state_of(&self, records: &ShareRecords, key: &PublicKey, me: HolderId) -> KeyState {
+        KeyState::of(records, key, me, self.shares.contains_key(key))
+    }
+
+    /// Takes the tally out, unless it has missed a change of the records.
+    fn take_current_tally(&mut self, records: &ShareRecords) -> Option<Tally> {
+        self.tally
+            .take()
+            .filter(|tally| tally.revision == records.revision())
+    }
+
     fn sealing_key(&self, id: Option<[u8; 16]>) -> Result<&PlainDataKey, Refusal> {
         match id.and_then(|id| self.keys.get(&id)) {
             Some((key, true)) => Ok(key),
@@ -167,6 +185,7 @@ impl ShareHolder {
             }
         }
         open.keys.insert(*own_key.id(), (own_key, may_seal));
+        open.tally = None;
     }
 
     /// Moves the open shares under this key. After a crash, each is under the old key or the new.
@@ -222,24 +241,38 @@ impl ShareHolder {
         records.keys_after(after).take(LISTED_KEYS_MAX).collect()
     }
 
+    /// Counts the shares, in constant time unless the tally has missed a change.
+    fn counts(&self, me: HolderId) -> ShareCounts {
+        let mut open = self.open.lock();
+        let records = self.watermarks.shares.lock();
+        let current = open
+            .take_current_tally(&records)
+            .filter(|tally| tally.holder == me);
+        let tally = current.unwrap_or_else(|| {
+            let mut tally = Tally::new(me, records.revision());
+            for (key, _) in records.all() {
+                tally.add(open.state_of(&records, key, me));
+            }
+            tally
+        });
+        open.tally.insert(tally).counts()
+    }
+
     pub(crate) fn status(&self, host: &Host) -> ShareStatus {
         let me = self.me(host).id;
+        let mut status = ShareStatus {
+            counts: self.counts(me),
+            ..ShareStatus::default()
+        };
         let open = self.open.lock();
         let records = self.watermarks.shares.lock();
 
-        let mut status = ShareStatus::default();
         let mut needed_keys = BTreeSet::new();
-        for (key, stored) in records.all() {
-            match stored.for_signing().share_of(me) {
-                Some(id) if open.shares.contains_key(key) => status.counts.add_open(id),
-                Some(_) => {
-                    // A crash during a stop can leave a record without its share.
-                    if let Some(sealed) = records.sealed_share(key) {
-                        status.counts.sealed += 1;
-                        needed_keys.insert(sealed.data_key);
-                    }
+        if status.counts.sealed > 0 {
+            for (key, _) in records.all() {
+                if let KeyState::Sealed(own_key) = open.state_of(&records, key, me) {
+                    needed_keys.insert(own_key);
                 }
-                None => status.counts.awaited += u64::from(stored.awaits_share()),
             }
         }
 

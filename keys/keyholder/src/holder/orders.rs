@@ -59,7 +59,7 @@ impl ShareHolder {
             holder,
             id_proof: self.id_proof(host),
             recipient: parcel_key.recipient(),
-            counts: self.status(host).counts,
+            counts: self.counts(holder.id),
             keys,
         })
     }
@@ -81,15 +81,27 @@ impl ShareHolder {
         records.record(key).under(holder, records.resume_floor())
     }
 
-    /// Changes the record and the open share together.
+    /// Changes the record, the open share and the tally together.
     pub(super) fn commit(&self, key: PublicKey, record: Record, share: Option<Share>) {
         let Watermarks { file, shares, .. } = &*self.watermarks;
         let mut open = self.open.lock();
+        let mut records = shares.lock();
+        let mut tally = open.take_current_tally(&records);
+        if let Some(tally) = &mut tally {
+            tally.remove(open.state_of(&records, &key, tally.holder));
+        }
+
         match record.share.zip(share) {
             Some(share) => open.shares.insert(key, share),
             None => open.shares.remove(&key),
         };
-        shares.lock().put_record(file, key, record);
+        records.put_record(file, key, record);
+
+        if let Some(tally) = &mut tally {
+            tally.add(open.state_of(&records, &key, tally.holder));
+            tally.revision = records.revision();
+        }
+        open.tally = tally;
     }
 
     async fn stop(&self, holder: &Holder, stop: &Stop, keys: Vec<(PublicKey, Waivers)>) -> Reports {

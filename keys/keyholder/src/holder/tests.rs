@@ -123,7 +123,13 @@ impl Site {
 
     async fn order(&self, order: Order) -> OrderAnswer {
         let answer = self.holder.follow(&self.host, order, &self.parcel_key);
-        self.run(answer).await.unwrap()
+        let answer = self.run(answer).await.unwrap();
+
+        // Every test thus checks that the tally has followed its orders.
+        let followed = self.holder.open.lock().tally.take();
+        assert_eq!(answer.counts, self.holder.status(&self.host).counts);
+        self.holder.open.lock().tally = followed;
+        answer
     }
 
     async fn inspect(&self) -> Record {
@@ -379,6 +385,40 @@ async fn a_share_that_is_still_sealed_signs_nothing_and_is_not_reported() {
     assert_eq!(site.sign_block(1, 1).await, Ok(1));
     assert!(site.inspect().await.share.is_some());
     assert_eq!(counts(&site), (1, 0));
+}
+
+#[tokio::test]
+async fn an_import_counts_no_other_key_again() {
+    let site = Site::with_a_share(HOST).await;
+    // Only a recount would lose this key, which has no record.
+    let mark = |tally: &mut Tally| tally.add(KeyState::Awaited);
+    site.holder.open.lock().tally.as_mut().map(mark).unwrap();
+
+    let next = Some(set_with(site.holder.me(&HOST).id, 2));
+    let stop = Stop {
+        id: OrderId([2; 16]),
+        at_ms: 2,
+        next,
+    };
+    let order = Order::Stop {
+        stop,
+        keys: vec![(KEY, Waivers::default())],
+    };
+    let answer = site
+        .run(site.holder.follow(&HOST, order, &site.parcel_key))
+        .await
+        .unwrap();
+    assert_eq!((answer.counts.open, answer.counts.awaited), (0, 2));
+}
+
+#[tokio::test]
+async fn the_counts_follow_what_another_connection_changes() {
+    let site = Site::with_a_share(HOST).await;
+    assert_eq!(site.holder.status(&HOST).counts.open, 1);
+
+    let other = ShareHolder::new(Arc::clone(&site.holder.watermarks));
+    other.commit(KEY, Record::default(), None);
+    assert_eq!(site.holder.status(&HOST).counts, ShareCounts::default());
 }
 
 #[tokio::test]
