@@ -3,6 +3,7 @@
 //! A host that does not answer is never taken for stopped or empty.
 
 use crate::quorum::majority;
+use crate::threshold::agreement::WITNESSES;
 use std::collections::BTreeSet;
 
 /// What the members can do at present, by node id.
@@ -66,6 +67,52 @@ impl Capacity {
 
         rest.may_stop(&[])?;
         Ok(rest)
+    }
+
+    /// What remains of one node's report once two `witnesses` must agree on each part of it. With threshold
+    /// keys any one host may lie, and its word must not let another host stop.
+    ///
+    /// Each witness is the report of a different host, which may be the same node's.
+    #[must_use]
+    pub fn confirmed_by(&self, witnesses: &[Self]) -> Self {
+        let is_confirmed = |agrees: &dyn Fn(&Self) -> bool| {
+            witnesses.iter().filter(|witness| agrees(witness)).count() >= WITNESSES
+        };
+        let has_true_voters = is_confirmed(&|witness| witness.voters == self.voters);
+        let mut ready = self.ready.clone();
+        ready.retain(|id| has_true_voters && is_confirmed(&|witness| witness.ready.contains(id)));
+
+        // A node could hide that there are holders, or understate how many a key takes.
+        let reported = || {
+            witnesses
+                .iter()
+                .chain([self])
+                .flat_map(|report| &report.splits)
+        };
+        let signs = |id: &u64| {
+            is_confirmed(&|witness| {
+                witness
+                    .splits
+                    .iter()
+                    .any(|split| split.holders.contains(id))
+            })
+        };
+        let split = reported()
+            .map(|split| split.needed)
+            .max()
+            .map(|needed| Split {
+                holders: reported()
+                    .flat_map(|split| &split.holders)
+                    .copied()
+                    .filter(signs)
+                    .collect(),
+                needed,
+            });
+        Self {
+            voters: self.voters.clone(),
+            ready,
+            splits: split.into_iter().collect(),
+        }
     }
 
     /// Whether all voters serve, and yet are too few to spare one.
@@ -220,6 +267,81 @@ pub const fn has_earlier_node_aside(has_configuration: bool, has_old_data: bool)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The report of a cluster of four voters, whose keys take three holders.
+    fn report(ready: &[u64]) -> Capacity {
+        let ready: BTreeSet<_> = ready.iter().copied().collect();
+        Capacity {
+            voters: [1, 2, 3, 4].into(),
+            splits: [Split {
+                holders: ready.clone(),
+                needed: 3,
+            }]
+            .into(),
+            ready,
+        }
+    }
+
+    #[test]
+    fn two_witnesses_confirm_a_report() {
+        let all = report(&[1, 2, 3, 4]);
+        assert_eq!(
+            all.confirmed_by(&[all.clone(), all.clone(), Capacity::default()]),
+            all
+        );
+        assert_eq!(
+            all.confirmed_by(std::slice::from_ref(&all)).ready,
+            [].into()
+        );
+    }
+
+    #[test]
+    fn no_lie_of_one_node_lets_another_stop() {
+        let truth = report(&[1, 2, 4]);
+        let all = report(&[1, 2, 3, 4]);
+        let few_needed = Split {
+            holders: all.ready.clone(),
+            needed: 1,
+        };
+        for lie in [
+            all.clone(),
+            Capacity {
+                voters: [1].into(),
+                ..all.clone()
+            },
+            Capacity {
+                voters: [1, 2, 4].into(),
+                splits: [].into(),
+                ..truth.clone()
+            },
+            Capacity {
+                splits: [few_needed].into(),
+                ..all.clone()
+            },
+        ] {
+            let confirmed = lie.confirmed_by(&[lie.clone(), truth.clone(), truth.clone()]);
+            assert!(confirmed.may_stop(&[2]).is_err(), "{lie:?}");
+        }
+    }
+
+    #[test]
+    fn a_ready_node_is_no_holder_on_one_nodes_word() {
+        let all = report(&[1, 2, 3, 4]);
+        let truth = Capacity {
+            splits: report(&[1, 2, 4]).splits,
+            ..all.clone()
+        };
+        for lie in [
+            all.clone(),
+            Capacity {
+                splits: [].into(),
+                ..all
+            },
+        ] {
+            let confirmed = lie.confirmed_by(&[lie.clone(), truth.clone(), truth.clone()]);
+            assert_eq!(confirmed, truth);
+        }
+    }
 
     #[test]
     fn only_a_newer_copy_outdates_this_one() {

@@ -1,13 +1,14 @@
 //! Asks the nodes and the holders what the cluster can do at present.
 //!
-//! The answer decides whether a node may be stopped, so only members that are known to serve are counted.
+//! The answer decides whether a node may be stopped, so only members that are known to serve are counted. With
+//! threshold keys, that takes the word of two listed nodes.
 
 use consigner_base::error::{Error, Result, one_line};
 use consigner_client::cross_check::View;
 use consigner_client::{CallError, ClusterClient, admin};
 use consigner_safety::hosts::{Capacity, Split};
 use consigner_safety::threshold::threshold;
-use consigner_wire::cluster_health::{ClusterHealth, Readiness};
+use consigner_wire::cluster_health::{ClusterHealth, MemberHealth, Readiness};
 use consigner_wire::holder_health::HolderHealth;
 use consigner_wire::{ClusterStatus, path};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +53,8 @@ impl Cluster {
         };
 
         let mut statuses = Vec::new();
-        for (url, answer) in client.ask_each(ask_node).await {
+        let (answers, witnesses) = tokio::join!(client.ask_each(ask_node), ask_witnesses(client));
+        for (url, answer) in answers {
             match answer {
                 Ok((status, is_empty)) => {
                     cluster.answering.insert(status.node);
@@ -73,7 +75,9 @@ impl Cluster {
             own.map(|node| (node.ready, node.applied_index, node.leader == Some(node.id)))
         });
         if let Some((url, status)) = newest.filter(|_| !cluster.is_divided) {
-            cluster.read_status(&client.only(url), status).await;
+            cluster
+                .read_status(&client.only(url), status, witnesses)
+                .await;
         }
         cluster
     }
@@ -116,7 +120,12 @@ impl Cluster {
             .unwrap_or("it is in no cluster")
     }
 
-    async fn read_status(&mut self, client: &ClusterClient, status: &ClusterStatus) {
+    async fn read_status(
+        &mut self,
+        client: &ClusterClient,
+        status: &ClusterStatus,
+        witnesses: Result<Vec<Capacity>>,
+    ) {
         let health = ClusterHealth::of(status);
         self.leader = health.leader;
         let findings = health.beacon_findings().into_iter();
@@ -127,26 +136,19 @@ impl Cluster {
             })
             .collect();
         for member in &health.members {
-            let id = member.id;
-            let trouble = match (member.readiness, member.report) {
-                (Readiness::Ready, Some(report)) => report.why_not_running(),
-                (readiness, _) => readiness.reason(),
-            };
-            self.members.insert(id, trouble.map(str::to_owned));
-            self.capacity.voters.extend(member.is_voter.then_some(id));
-            self.capacity.ready.extend(trouble.is_none().then_some(id));
+            self.members
+                .insert(member.id, trouble_of(member).map(str::to_owned));
         }
+        self.capacity = reported_capacity(status);
 
-        let reported = health
-            .holders
-            .as_ref()
-            .map(|holder| reported_split(status, holder));
-        self.capacity.splits.extend(reported.clone());
         // The certificate decides whether the holders are asked, since a node could hide a needed repair by
         // reporting no holders.
         if !client.has_threshold_keys() {
             return;
         }
+        self.confirm(status.node, witnesses);
+
+        let reported = self.capacity.splits.first().cloned();
         match View::fetch(client, &[]).await {
             Ok(view) => self.read_holders(
                 &view,
@@ -161,6 +163,19 @@ impl Cluster {
                 }));
             }
         }
+    }
+
+    /// Stops counting the members that serve only by the word of the node `source`.
+    fn confirm(&mut self, source: u64, witnesses: Result<Vec<Capacity>>) {
+        let doubt = witnesses.as_ref().err().map_or_else(
+            || format!("node {source} says that it is ready, but two of the listed nodes do not confirm that report"),
+            Error::to_string,
+        );
+        let confirmed = self.capacity.confirmed_by(&witnesses.unwrap_or_default());
+        for id in &self.capacity.ready - &confirmed.ready {
+            self.members.insert(id, Some(doubt.clone()));
+        }
+        self.capacity = confirmed;
     }
 
     /// Adds what the holders report of each key. The nodes only count shares, and cannot tell whether the
@@ -189,6 +204,46 @@ impl Cluster {
                 self.capacity.splits.insert(Split { holders, needed });
             }
         }
+    }
+}
+
+/// What each listed node says that the cluster can do. There are no such nodes with whole keys.
+async fn ask_witnesses(client: &ClusterClient) -> Result<Vec<Capacity>> {
+    let Some(holders) = client.holders()? else {
+        return Ok(Vec::new());
+    };
+    Ok(holders
+        .statuses(STATUS_TIMEOUT)
+        .await
+        .iter()
+        .map(reported_capacity)
+        .collect())
+}
+
+fn reported_capacity(status: &ClusterStatus) -> Capacity {
+    let health = ClusterHealth::of(status);
+    let members = || health.members.iter();
+    Capacity {
+        voters: members()
+            .filter(|member| member.is_voter)
+            .map(|member| member.id)
+            .collect(),
+        ready: members()
+            .filter(|member| trouble_of(member).is_none())
+            .map(|member| member.id)
+            .collect(),
+        splits: health
+            .holders
+            .iter()
+            .map(|holders| reported_split(status, holders))
+            .collect(),
+    }
+}
+
+fn trouble_of<'a>(member: &MemberHealth<'a>) -> Option<&'a str> {
+    match (member.readiness, member.report) {
+        (Readiness::Ready, Some(report)) => report.why_not_running(),
+        (readiness, _) => readiness.reason(),
     }
 }
 

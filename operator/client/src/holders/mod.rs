@@ -21,7 +21,7 @@ use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::OrderId;
 use consigner_rules::threshold::command::{Obstacle, Report};
 use consigner_rules::threshold::{HOLDERS, HolderSet, Stop, threshold};
-use consigner_wire::{HolderList, KeyStatus, ListedHolder, path};
+use consigner_wire::{ClusterStatus, HolderList, KeyStatus, ListedHolder, path};
 use futures::future::join_all;
 use http::StatusCode;
 use serde::Serialize;
@@ -109,6 +109,15 @@ fn read_list(file: &Path) -> Result<Vec<ListedHolder>, String> {
 }
 
 impl Holders<'_> {
+    /// The status of each listed node that answers within the `timeout`. Each comes from a different host.
+    pub async fn statuses(&self, timeout: Duration) -> Vec<ClusterStatus> {
+        let calls = self.listed.iter().map(async |holder| {
+            let answer = holder.client.get_json(path::CLUSTER_STATUS, timeout).await;
+            answer.ok()?.json().ok()
+        });
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
     pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
         self.listed.iter().map(|holder| holder.name.as_str())
     }
