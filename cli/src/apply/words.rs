@@ -206,6 +206,10 @@ pub(crate) fn describe_remark(remark: &Remark, goal: &Goal) -> String {
             format!("see `consigner cluster status`, which says: {verdict}")
         }
         Remark::BeaconProblem(problem) => problem.clone(),
+        Remark::SharesUnconfirmed(error) => format!(
+            "not all holders have confirmed their shares, so a repair may be due: {error}. Mend or replace \
+             that host, and repeat this with --from DIR --password-file FILE"
+        ),
         Remark::RepairNeedsKeystores => format!("some keys need a repair; {NO_KEYSTORES}"),
 
         Remark::NodeMissing { node, may_be_new } => format!(

@@ -134,6 +134,8 @@ pub enum Remark {
     /// What a node says of a beacon node that it cannot use.
     BeaconProblem(String),
     RepairNeedsKeystores,
+    /// For this reason it is not known that every holder has its shares.
+    SharesUnconfirmed(Error),
 
     // The directory's nodes.
     NodeMissing {

@@ -9,7 +9,7 @@ use crate::options::{Options, Repair, Scope};
 use crate::plan::{self, Action, Plan, Step};
 use crate::remote::Lock;
 use crate::survey::{SETTLE_TIME, survey};
-use crate::tools::{Tools, await_health};
+use crate::tools::{Tools, await_health, check_shares};
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Error};
 use consigner_directory::batch::write_error_context;
@@ -289,7 +289,17 @@ impl Run<'_> {
             return Ok(());
         }
         let complaint = match await_health(&self.goal, SETTLE_TIME).await {
-            Ok(status) if is_healthy(&status) => return Ok(()),
+            Ok(status) if is_healthy(&status) => {
+                if self.options.scope.has_joins() {
+                    left.extend(
+                        check_shares(&self.goal, SETTLE_TIME)
+                            .await
+                            .err()
+                            .map(Remark::SharesUnconfirmed),
+                    );
+                }
+                return Ok(());
+            }
             Ok(status) => status.overview.map_or_else(
                 || "the cluster is not healthy".to_owned(),
                 |Overview { verdict, .. }| {

@@ -8,8 +8,9 @@ use crate::remote::Login;
 use consigner_base::bail;
 use consigner_base::durable::{self, SECRET};
 use consigner_base::error::{Context as _, Error, Result};
-use consigner_client::ClusterClient;
+use consigner_client::cross_check::View;
 use consigner_client::job::JobError;
+use consigner_client::{CallError, ClusterClient, retry};
 use consigner_directory::goal::Goal;
 use consigner_directory::{
     admin_client, admin_profile, batch, has_declined_policy, note_formed, read_profile,
@@ -22,6 +23,7 @@ use consigner_operator_cluster::policy::FirstPolicy;
 use consigner_operator_cluster::resume::{ResumeRequest, Resumption, resume};
 use consigner_operator_keys::import::{ImportReport, ImportRequest, import};
 use consigner_operator_keys::interrupt;
+use consigner_safety::threshold::view::KeyView;
 use consigner_wire::{MembershipChange, NewJoinToken, NewMember, ReplaceMember};
 use std::path::Path;
 use std::time::Duration;
@@ -239,6 +241,25 @@ impl Tools {
 /// The cluster's status once it is healthy, or when the `wait` is over.
 pub async fn await_health(goal: &Goal, wait: Duration) -> Result<Status> {
     Ok(poll_until_healthy(&connect(goal)?, true, wait).await?)
+}
+
+/// Fails unless every holder answers, and every threshold key has its shares with exactly those holders.
+///
+/// A survey finds no need for a repair while a holder does not answer, so a plan without steps proves nothing.
+pub(crate) async fn check_shares(goal: &Goal, wait: Duration) -> Result<()> {
+    let client = connect(goal)?;
+    if !client.has_threshold_keys() {
+        return Ok(());
+    }
+    let ask_all = async || {
+        let view = View::fetch(&client, &[]).await?;
+        view.require_holders(view.hosts().len()).map(|()| view)
+    };
+    let view = retry(wait, CallError::is_transient, ask_all).await?;
+    if let Some(key) = view.select(KeyView::needs_repair).first() {
+        bail!("some keys need a repair, such as {key}");
+    }
+    Ok(())
 }
 
 fn connect(goal: &Goal) -> Result<ClusterClient> {

@@ -39,3 +39,13 @@ grep -q "the only copy" $host/lib/consigner-old/*/config/sealing.key.old
 test -n "$(ls $host/lib/consigner-old/*/data/audit)"
 ssh 10.0.0.5 '! systemctl is-active consigner'
 sign >signed.json
+
+# A holder refuses all orders, so the repair for a new host fails. The next run must not pass without it.
+ssh 10.0.0.1 CONSIGNER_KEYS_THRESHOLD_ADMINS=nobody systemctl restart consigner
+consigner cluster status --dir cluster --wait 2min
+consigner init node --dir cluster 10.0.0.5
+ends 1 "keys repair" apply
+ends 3 "not all holders have confirmed their shares" apply
+ssh 10.0.0.1 systemctl restart consigner
+ends 0 "shares" apply
+sign >signed.json
