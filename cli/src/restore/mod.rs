@@ -106,7 +106,7 @@ struct LastingArgs {
     /// Also read the archive in Postgres
     #[arg(long)]
     archive: bool,
-    /// Read nothing from this host, if it is damaged or was broken into
+    /// Restore nothing from this host's disk, if it is damaged or was broken into
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     ignore_disk: Vec<String>,
     /// Also take the place of this cluster, which another restore has made
@@ -286,7 +286,10 @@ impl LastingArgs {
     fn tell(&self, remembered: &mut RememberedFlags) -> std::io::Result<()> {
         for flag in &self.forget {
             match flag {
-                LastingFlag::Deleted => remembered.deleted.clear(),
+                LastingFlag::Deleted => {
+                    remembered.deleted.clear();
+                    remembered.deleted_by_operator.clear();
+                }
                 LastingFlag::Policy => remembered.policy = None,
                 LastingFlag::Interchange => remembered.interchanges.clear(),
                 LastingFlag::Archive => remembered.archive = false,
@@ -295,7 +298,7 @@ impl LastingArgs {
             }
         }
 
-        remembered.deleted.extend(&self.deleted);
+        remembered.add_deleted_by_operator(&self.deleted);
         if let Some(file) = &self.policy {
             remembered.policy = Some(absolute(file)?);
         }

@@ -11,6 +11,8 @@ use consigner_base::time::now_ms;
 use consigner_client::job::{failed, usage};
 use consigner_directory::Directory;
 use consigner_restore::{End, FirstNodeReport, Job, Operator, Plan, Problem, Step, Stop};
+use consigner_rules::PublicKey;
+use std::collections::BTreeSet;
 
 pub(super) struct Terminal<'a> {
     pub job: &'a Job,
@@ -42,18 +44,7 @@ impl Operator for Terminal<'_> {
             .map(|(number, step)| format!("{number:>4}. {step}"))
             .collect();
         lines.extend(section("The sources:", &self.sources(plan)));
-        lines.extend(section(
-            if self.job.goes_back {
-                "The old cluster may sign with these deleted keys again:"
-            } else {
-                "Left out as deleted (--deleted):"
-            },
-            &plan
-                .deleted
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>(),
-        ));
+        lines.extend(self.deleted_keys(plan));
         let mut warnings = self.describe(&plan.left);
         warnings.extend(plan.warnings.iter().map(describe_warning));
         warnings.extend(self.describe(plan.reason_to_wait.as_slice()));
@@ -182,6 +173,27 @@ impl Terminal<'_> {
             .collect()
     }
 
+    fn deleted_keys(&self, plan: &Plan<'_>) -> Vec<String> {
+        let list = |title: &str, keys: &BTreeSet<PublicKey>| {
+            let keys: Vec<_> = keys.iter().map(ToString::to_string).collect();
+            section(title, &keys)
+        };
+        if self.job.goes_back {
+            let title = "The old cluster may sign with these deleted keys again:";
+            return list(title, &plan.deleted);
+        }
+
+        let named = &self.job.record.flags.deleted_by_operator;
+        [
+            list("Left out as deleted (--deleted):", named),
+            list(
+                "Left out, because a source or an earlier restore records the deletion:",
+                &(&plan.deleted - named),
+            ),
+        ]
+        .concat()
+    }
+
     fn sources(&self, plan: &Plan<'_>) -> Vec<String> {
         let Some(content) = &plan.content else {
             return Vec::new();
@@ -203,12 +215,13 @@ impl Terminal<'_> {
                 .archive
                 .then(|| "the archive, unless you give --forget archive".to_owned()),
         );
-        sources.extend(
-            remembered
-                .ignored_disks
-                .iter()
-                .map(|host| format!("nothing on {host}")),
-        );
+        sources.extend(remembered.ignored_disks.iter().map(|host| {
+            if self.job.keeps_keyholder_file(host) {
+                format!("nothing on {host} but its keyholder's own records")
+            } else {
+                format!("nothing on {host}")
+            }
+        }));
         sources.push(match &remembered.policy {
             Some(file) => format!("the policy in {}", file.display()),
             None => {

@@ -21,7 +21,7 @@ use consigner_operator_cluster::health::{Status, poll_until_healthy};
 use consigner_operator_cluster::members::{self, Change, Terms};
 use consigner_operator_cluster::policy::FirstPolicy;
 use consigner_operator_cluster::resume::{ResumeRequest, Resumption, resume};
-use consigner_operator_keys::import::{ImportReport, ImportRequest, import};
+use consigner_operator_keys::import::{ImportReport, ImportRequest, Scope, import};
 use consigner_operator_keys::interrupt;
 use consigner_safety::threshold::view::KeyView;
 use consigner_wire::{MembershipChange, NewJoinToken, NewMember, ReplaceMember};
@@ -201,14 +201,18 @@ impl Tools {
         Ok(())
     }
 
-    /// Repairs the threshold keys. Fails unless every key that needed shares has got them.
-    pub async fn repair(&self, goal: &Goal) -> Result<()> {
+    /// Repairs the threshold keys within `scope`. Fails unless every key that needed shares has got them.
+    pub async fn repair(&self, goal: &Goal, scope: Scope) -> Result<()> {
         let repair = self
             .repair
             .as_ref()
             .context("add --from DIR --password-file FILE")?;
         let client = connect(goal)?.with_old_holders_stopped(repair.are_old_holders_stopped);
-        let report = import(&client, &repair.request, &*self.console).await;
+        let request = ImportRequest {
+            scope,
+            ..repair.request.clone()
+        };
+        let report = import(&client, &request, &*self.console).await;
         // The repair defers signals until a batch is done. Undo that, so that the later steps can be interrupted.
         let was_signalled = interrupt::stop_deferring()?;
 

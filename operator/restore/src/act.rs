@@ -16,6 +16,7 @@ use consigner_hosts::Tools;
 use consigner_hosts::act::Actor;
 use consigner_hosts::options::Scope;
 use consigner_hosts::survey::survey;
+use consigner_operator_keys::import;
 use consigner_rules::PublicKey;
 use consigner_safety::threshold::view::KeyView;
 use consigner_storage::backup::Predecessors;
@@ -62,7 +63,7 @@ impl<S: Site> Restorer<'_, S> {
             Action::Resume => self.resume(plan).await?,
             Action::Delete => self.delete(plan).await?,
             Action::Clients => self.update_clients().await,
-            Action::Repair => self.repair().await?,
+            Action::Repair => self.repair(plan).await?,
             Action::Withdraw => self.site.set_aside(host, None).await?,
             Action::PutBack => self.put_back(host).await?,
         }
@@ -89,7 +90,7 @@ impl<S: Site> Restorer<'_, S> {
             Record::update(&job.goal.dir, |record| record.deleted_later.extend(listed))?;
         }
 
-        // The steps that are left delete a key that still waits for its shares.
+        // A key that still waits for its shares gets none from the steps that are left.
         let is_here = if job.is_yet_to_repair() {
             KeyView::is_started
         } else {
@@ -121,6 +122,7 @@ impl<S: Site> Restorer<'_, S> {
         Record::update(&job.goal.dir, |record| {
             record.flags.clone_from(&job.record.flags);
             record.flags.deleted.extend(&plan.deleted);
+            record.planned_keys.clone_from(&plan.keys_to_deal);
             record.used_disks = facts.hosts_with_sources();
             record.backup = Some(
                 job.backup
@@ -138,7 +140,7 @@ impl<S: Site> Restorer<'_, S> {
         let installed = facts.host(host).map(|host| &host.installed);
         let installed =
             installed.filter(|folder| folder.node.is_some_and(|node| node.cluster == job.cluster));
-        if installed.is_none() && job.has_shares && job.reads_disk_of(host) {
+        if installed.is_none() && job.has_shares && job.keeps_keyholder_file(host) {
             self.site.keep_watermarks(id).await?;
         }
 
@@ -165,11 +167,7 @@ impl<S: Site> Restorer<'_, S> {
 
         // Stop the deleted keys at the holders. They have kept their old records, which would make such a key
         // look like one of the new cluster's.
-        keys::stop_holders(
-            &self.client(),
-            &plan.deleted.clone().into_iter().collect::<Vec<_>>(),
-        )
-        .await?;
+        keys::stop_holders(&self.client(), &self.deleted_by_operator()).await?;
         if let Some(reason) = &plan.reason_to_wait {
             return Err(reason.clone());
         }
@@ -195,11 +193,18 @@ impl<S: Site> Restorer<'_, S> {
         Ok(result?)
     }
 
-    /// Deletes the plan's deleted keys from the holders too. They have kept their old records, and so would
-    /// treat such a key as one that only the log has lost.
+    /// The only deletions that may go to the holders. One member can write any deletion into a source, and no
+    /// order removes a holder's record of one.
+    fn deleted_by_operator(&self) -> Vec<PublicKey> {
+        let keys = &self.job.record.flags.deleted_by_operator;
+        keys.iter().copied().collect()
+    }
+
+    /// Deletes the keys that the operator has named from the holders too. They have kept their old records, and
+    /// so would treat such a key as one that only the log has lost.
     async fn delete(&self, plan: &Plan<'_>) -> Result<()> {
         self.check_are_absent(&plan.deleted).await?;
-        let deleted: Vec<_> = plan.deleted.iter().copied().collect();
+        let deleted = self.deleted_by_operator();
         let answers = keys::delete(&self.client(), &deleted).await?.data;
         for (key, answer) in deleted.iter().zip(answers) {
             if !matches!(
@@ -215,14 +220,21 @@ impl<S: Site> Restorer<'_, S> {
         Ok(())
     }
 
-    async fn repair(&mut self) -> Result<()> {
+    async fn repair(&mut self, plan: &Plan<'_>) -> Result<()> {
         let Self { tools, job, .. } = *self;
         for file in &job.histories {
             history::import(&self.client(), file.to_json().into(), job.allow_future)
                 .await?
                 .certain()?;
         }
-        tools.repair(&job.goal).await?;
+
+        // The record is read again, because this very run may have restored the first node.
+        let planned = match Record::read(&job.goal.dir)?.planned_keys {
+            Some(keys) => keys,
+            None => View::fetch(&self.client(), &[]).await?.repairable(),
+        };
+        let scope = import::Scope::Restored(&planned - &plan.deleted);
+        tools.repair(&job.goal, scope).await?;
 
         // Resume again, because the first resume may have missed a holder, and a resume's floor lasts longer
         // than a repair's.

@@ -154,7 +154,7 @@ impl Site for Folders<'_> {
     async fn keep_watermarks(&self, id: u64) -> Result<()> {
         let directories = self.job.record.earlier.iter();
         let folders = directories.map(|earlier| earlier.dir.join(format!("node{id}")));
-        let trusted = folders.filter(|path| self.job.reads_disk_of(&path.to_string_lossy()));
+        let trusted = folders.filter(|path| self.job.keeps_keyholder_file(&path.to_string_lossy()));
         let data = Path::new(self.job.goal.host_of(id)).join(DATA);
         if let Some(file) = trusted
             .map(|path| path.join(OLD).join(DATA).join(WATERMARKS))

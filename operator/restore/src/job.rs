@@ -10,6 +10,7 @@ use consigner_hosts::options::Options;
 use consigner_operator_cluster::resume::ResumeRequest;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::ClusterId;
+use consigner_safety::restore::sources::may_drop_holder_records;
 use std::collections::BTreeSet;
 
 pub struct Job {
@@ -108,6 +109,13 @@ impl Job {
 
     pub(crate) fn reads_disk_of(&self, host: &str) -> bool {
         !self.record.flags.ignored_disks.contains(host) && !self.switched_off.contains(host)
+    }
+
+    /// Whether the keyholder on this host goes on with its record of what was signed and deleted.
+    pub fn keeps_keyholder_file(&self, host: &str) -> bool {
+        let ignored = self.record.flags.ignored_disks.len();
+        let is_needed = self.has_shares && !may_drop_holder_records(ignored, self.goal.nodes.len());
+        self.reads_disk_of(host) || (is_needed && !self.switched_off.contains(host))
     }
 
     /// The hosts whose disks can still be ignored once the first node is restored. Those from earlier runs

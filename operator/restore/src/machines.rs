@@ -253,7 +253,7 @@ impl Site for Machines<'_> {
             .await?;
         if successor.is_none() {
             self.task(host, &["date-old-files"]).await?;
-        } else if !self.job.reads_disk_of(host) {
+        } else if !self.job.keeps_keyholder_file(host) {
             self.task(host, &["forget-watermarks"]).await?;
         }
         // Seal the old master keys now, because no new node may be installed here. An error is ignored, because

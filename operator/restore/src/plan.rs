@@ -37,10 +37,34 @@ pub struct Plan<'a> {
     pub content: Option<Combined>,
     /// The keys that the new cluster must not have.
     pub deleted: BTreeSet<PublicKey>,
+    /// With threshold keys, the keys of `content`. They are the only ones that may get shares.
+    pub(crate) keys_to_deal: Option<BTreeSet<PublicKey>>,
     /// The keys that sign again if the restore is taken back.
     pub keys_signing_again: BTreeSet<PublicKey>,
     pub(crate) backup: Option<&'a Backup>,
     pub(crate) disks: Vec<&'a Disk>,
+}
+
+/// What the operator has agreed to with a plan.
+pub(crate) struct Approval {
+    steps: Vec<Step>,
+    keys_to_deal: BTreeSet<PublicKey>,
+}
+
+impl Approval {
+    pub fn of(plan: &Plan<'_>) -> Self {
+        Self {
+            steps: plan.steps.clone(),
+            keys_to_deal: plan.keys_to_deal.clone().unwrap_or_default(),
+        }
+    }
+
+    /// Whether a later plan needs no new question. A disk can gain a key until its node has stopped.
+    pub fn covers(&self, plan: &Plan<'_>) -> bool {
+        let mut keys = plan.keys_to_deal.iter().flatten();
+        plan.steps.iter().all(|step| self.steps.contains(step))
+            && keys.all(|key| self.keys_to_deal.contains(key))
+    }
 }
 
 pub(crate) fn plan<'a>(job: &'a Job, facts: &'a Facts) -> Result<Plan<'a>, Vec<Problem>> {
@@ -306,6 +330,8 @@ impl<'a> Planner<'a> {
             &mut content.state,
             &self.plan.deleted.clone().into_iter().collect::<Vec<_>>(),
         );
+        let keys = content.state.keys().map(|key| key.public_key);
+        self.plan.keys_to_deal = job.has_shares.then(|| keys.collect());
         self.plan.content = Some(content);
 
         let id = job.first().id;
@@ -657,7 +683,7 @@ impl<'a> Planner<'a> {
             actions.push(Action::Resume);
             self.plan.reason_to_wait = self.reason_to_wait();
         }
-        let deletes = job.is_yet_to_repair() && !self.plan.deleted.is_empty();
+        let deletes = job.is_yet_to_repair() && !job.record.flags.deleted_by_operator.is_empty();
         actions.extend(deletes.then_some(Action::Delete));
         actions.extend((!job.is_trial).then_some(Action::Clients));
         actions.extend(job.has_shares.then_some(Action::Repair));

@@ -8,7 +8,7 @@ use crate::folders::Folders;
 use crate::go_back;
 use crate::job::Job;
 use crate::machines::Machines;
-use crate::plan::{self, Plan};
+use crate::plan::{self, Approval, Plan};
 use crate::problem::{Problem, Warning};
 use crate::site::{FirstNodeReport, Site};
 use crate::step::{Action, Step};
@@ -164,7 +164,7 @@ impl<'a, S: Site> Run<'a, S> {
 
     async fn converge(&mut self, operator: &mut impl Operator) -> Result<(), Stop> {
         let Restorer { tools, job, .. } = self.restorer;
-        let mut approved: Option<Vec<Step>> = None;
+        let mut approved: Option<Approval> = None;
         let mut deleted = BTreeSet::new();
         loop {
             let mut facts = survey(&mut self.restorer.site, tools, job)
@@ -190,12 +190,11 @@ impl<'a, S: Site> Run<'a, S> {
                     .map_err(|problem| self.refuse_after_survey(vec![problem], &facts))?;
             }
 
-            let is_approved =
-                approved.is_some_and(|steps| plan.steps.iter().all(|step| steps.contains(step)));
+            let is_approved = approved.is_some_and(|approval| approval.covers(&plan));
             if !is_approved && !operator.approves(&plan).await {
                 return Err(Stop::NotApproved);
             }
-            approved = Some(plan.steps.clone());
+            approved = Some(Approval::of(&plan));
             job.goal.revisions.write(&job.goal.revision_folders)?;
 
             // Act only up to the last step that stops a node, and then survey again, because a disk is final
@@ -288,6 +287,7 @@ impl<'a, S: Site> Run<'a, S> {
             // The record must go on showing which sources the first node has got.
             remembered = RememberedFlags {
                 deleted: remembered.deleted,
+                deleted_by_operator: remembered.deleted_by_operator,
                 former_clusters: remembered.former_clusters,
                 ignored_disks: job.unused_ignored_disks(),
                 ..job.flags_before.clone()

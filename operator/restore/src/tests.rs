@@ -566,15 +566,29 @@ fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
         (actions, plan.deleted, plan.left.len())
     };
 
-    let actions = vec![Action::Delete, Action::Clients, Action::Repair];
-    assert_eq!(outcome(&job), (actions, [key].into(), 0));
+    // The disk keeps the key out of the repair, but only the operator's word goes to the holders.
+    let actions = vec![Action::Clients, Action::Repair];
+    assert_eq!(outcome(&job), (actions.clone(), [key].into(), 0));
+    job.record.flags.add_deleted_by_operator(&[key]);
+    assert_eq!(outcome(&job).0, [&[Action::Delete], &actions[..]].concat());
 
     // The key may have been imported again since.
     job.record.stage = Stage::Complete;
-    let actions = vec![Action::Clients, Action::Repair];
-    assert_eq!(outcome(&job), (actions.clone(), [].into(), 1));
-    job.record.flags.deleted.insert(key);
     assert_eq!(outcome(&job).0, actions);
+    job.record.flags = RememberedFlags::default();
+    assert_eq!(outcome(&job), (actions, [].into(), 1));
+}
+
+#[test]
+fn the_operator_is_asked_again_if_a_later_plan_deals_another_key() {
+    let dealing = |bytes: &[u8]| plan::Plan {
+        keys_to_deal: Some(bytes.iter().map(|byte| PublicKey([*byte; 48])).collect()),
+        ..plan::Plan::default()
+    };
+    let approval = plan::Approval::of(&dealing(&[1, 2]));
+
+    assert!(approval.covers(&dealing(&[1])));
+    assert!(!approval.covers(&dealing(&[1, 3])));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! one unread, can bring such a key back beside its new signer.
 
 use super::Clearance;
+use crate::threshold::threshold;
 
 /// How recently the cluster of a source has run. The greatest is the one to restore.
 ///
@@ -52,6 +53,14 @@ impl HeededDeletions {
     }
 }
 
+/// Whether the holders on the hosts whose disks are `ignored` may start without their records.
+///
+/// One member can spoil every log, and so force the operator to ignore all disks and to use an earlier backup. The
+/// holders' records are then all that knows of the later deletions, so a threshold of holders must keep theirs.
+pub const fn may_drop_holder_records(ignored: usize, holders: usize) -> bool {
+    ignored + threshold(holders) <= holders
+}
+
 /// What is seen of a host that the operator says is switched off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sight {
@@ -84,6 +93,13 @@ impl Sight {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_threshold_of_holders_keeps_its_records() {
+        let most =
+            |holders| (0..=holders).rfind(|ignored| may_drop_holder_records(*ignored, holders));
+        assert_eq!([3, 4, 5, 6, 7].map(most), [1, 1, 1, 2, 2].map(Some));
+    }
 
     #[test]
     fn a_replaced_cluster_is_the_last_choice() {

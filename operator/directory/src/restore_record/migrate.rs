@@ -16,11 +16,13 @@ pub(super) fn flags_of_script(line: &str) -> RememberedFlags {
             .map(|pair| &pair[1])
     };
     let paths = |flag| values(flag).flat_map(std::path::absolute);
+    let deleted: BTreeSet<_> = values("--deleted")
+        .flat_map(|word| word.split(','))
+        .flat_map(str::parse)
+        .collect();
     RememberedFlags {
-        deleted: values("--deleted")
-            .flat_map(|word| word.split(','))
-            .flat_map(str::parse)
-            .collect(),
+        deleted_by_operator: deleted.clone(),
+        deleted,
         policy: paths("--policy").next(),
         interchanges: paths("--interchange").collect(),
         archive: values("--archive").next().is_some(),

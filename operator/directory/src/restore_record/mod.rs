@@ -39,6 +39,10 @@ pub struct Record {
     /// The deleted keys that the operator named only after the first node was restored. Backups of the
     /// restored cluster may still have them.
     pub deleted_later: BTreeSet<PublicKey>,
+    /// With threshold keys: the keys of the plan that the operator has confirmed for the first node. Any member
+    /// can add a key to the new log, so the repair deals only these. `None` if 0.5.0 restored that node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub planned_keys: Option<BTreeSet<PublicKey>>,
     /// Every member of an earlier cluster that a directory or a source has named.
     pub members: BTreeSet<OldMember>,
     /// The directories before this one, the latest first.
@@ -59,7 +63,10 @@ pub enum Stage {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RememberedFlags {
+    /// The keys that stay out of the new cluster, because the operator or a source says that they were deleted.
     pub deleted: BTreeSet<PublicKey>,
+    /// Those of them that the operator has named. A source is one host's word, so only these go to the holders.
+    pub deleted_by_operator: BTreeSet<PublicKey>,
     pub policy: Option<PathBuf>,
     pub interchanges: BTreeSet<PathBuf>,
     pub archive: bool,
@@ -77,6 +84,13 @@ pub struct Earlier {
     pub stage: Stage,
     pub backup: Option<String>,
     pub deleted: BTreeSet<PublicKey>,
+}
+
+impl RememberedFlags {
+    pub fn add_deleted_by_operator(&mut self, keys: &[PublicKey]) {
+        self.deleted.extend(keys);
+        self.deleted_by_operator.extend(keys);
+    }
 }
 
 impl Record {
@@ -122,12 +136,14 @@ impl Record {
             deleted: BTreeSet::new(),
         };
         record.used_disks.clear();
+        record.planned_keys = None;
         let deleted_later = std::mem::take(&mut record.deleted_later);
         if is_complete {
             // The state of a completely restored cluster shows what has become of the keys that its restore
             // left out. So carry over only the deletions that were named later.
             let remembered = std::mem::take(&mut record.flags);
             record.flags.deleted = &remembered.deleted & &deleted_later;
+            record.flags.deleted_by_operator = &remembered.deleted_by_operator & &deleted_later;
             earlier.deleted = remembered.deleted;
             record.flags.former_clusters = remembered.former_clusters;
         }
@@ -154,11 +170,12 @@ impl Record {
             for key in keys {
                 // A repeated attempt names the same keys again. The first node has never had those, so they
                 // do not count as deleted later.
-                let is_new = record.flags.deleted.insert(*key);
+                let is_new = !record.flags.deleted.contains(key);
                 if is_complete || (is_new && dir.join(STARTED).exists()) {
                     record.deleted_later.insert(*key);
                 }
             }
+            record.flags.add_deleted_by_operator(keys);
         })
     }
 
@@ -222,6 +239,7 @@ mod tests {
         write_file(&dir.join(FINISHED), "").unwrap();
         assert_eq!(next().deleted_since(lost), [key, later].into());
         assert_eq!(next().deleted_since(restored), [later].into());
+        assert_eq!(next().flags.deleted_by_operator, [later].into());
 
         Record::add_deleted(dir, &[key]).unwrap();
         assert_eq!(next().deleted_since(restored), [key, later].into());

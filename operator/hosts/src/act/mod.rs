@@ -24,6 +24,7 @@ use consigner_directory::goal::{
 };
 use consigner_directory::settings::exits;
 use consigner_directory::{checksum, revisions};
+use consigner_operator_keys::import;
 use consigner_safety::hosts::Capacity;
 use zeroize::Zeroizing;
 
@@ -94,7 +95,7 @@ impl Actor<'_> {
             }
             Action::Erase(id) => self.erase(*id, host).await,
             Action::Seal(..) => seal_spare_copies(&self.tools.login, self.goal, host).await,
-            Action::Repair => self.tools.repair(self.goal).await,
+            Action::Repair => self.tools.repair(self.goal, import::Scope::Repair).await,
             Action::StartSidecar { service, .. } => self.start_sidecar(service).await,
             Action::ConfigureBalancer { is_new } => self.configure_balancer(*is_new).await,
             Action::StartBackups(admin) => self.start_backups(admin).await,

@@ -129,7 +129,7 @@ pub async fn import(
             .warnings
             .extend(shares::warnings(client, &view).await);
         let whole = view.select(KeyView::is_whole).len();
-        if matches!(scope, Scope::Repair) && whole > 0 {
+        if matches!(scope, Scope::Repair | Scope::Restored(_)) && whole > 0 {
             report.warnings.push(format!(
                 "{whole} keys are still whole on every host, so no repair protects them from an \
                  intruder; `consigner keys list` names them, and --split splits them"

@@ -13,6 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 const HELD_WHOLE: &str = "the cluster has this key whole, and it keeps signing. To split it, run `consigner keys \
      repair --split`";
 
+const NOT_RESTORED: &str = "the log lists this key, but the restore's sources lack it or record its deletion, so \
+     it gets no shares. If it may sign elsewhere, repeat the restore with --deleted for it. If it belongs \
+     here and has no other signer, run `consigner keys import --pubkey-file` for it";
+
 const NOT_HERE: &str = "not a key of this cluster";
 
 /// Which keys of the sources an import covers.
@@ -24,6 +28,8 @@ pub enum Scope {
     Named(BTreeSet<PublicKey>),
     /// The keys that the cluster already has.
     Repair,
+    /// Like `Repair`, but only these keys get shares: those of the plan that the operator has confirmed for a restore.
+    Restored(BTreeSet<PublicKey>),
     /// Like `Repair`, and the cluster's whole keys are split into shares too. If keys are named, only those
     /// are covered.
     Split(Option<BTreeSet<PublicKey>>),
@@ -111,6 +117,8 @@ impl Selection {
                 self.due.insert(*key, true);
             } else if repairable.contains(key) && entry.is_dealt() && !self.wants_fresh_shares {
                 self.complete.insert(*key);
+            } else if repairable.contains(key) && self.is_outside_restore(key) {
+                self.refused.insert(*key, NOT_RESTORED.to_owned());
             } else if repairable.contains(key) {
                 self.due.insert(*key, entry.spare_holders(0).is_some());
                 self.unconfirmed.extend(is_unconfirmed.then_some(*key));
@@ -125,8 +133,15 @@ impl Selection {
         }
     }
 
+    fn is_outside_restore(&self, key: &PublicKey) -> bool {
+        matches!(&self.scope, Scope::Restored(planned) if !planned.contains(key))
+    }
+
     pub(super) const fn is_repair(&self) -> bool {
-        matches!(self.scope, Scope::Repair | Scope::Split(_))
+        matches!(
+            self.scope,
+            Scope::Repair | Scope::Restored(_) | Scope::Split(_)
+        )
     }
 
     pub(super) const fn is_split(&self) -> bool {
@@ -150,7 +165,7 @@ impl Selection {
         match &self.scope {
             Scope::All => true,
             Scope::Named(keys) => keys.contains(key),
-            Scope::Repair | Scope::Split(_) => {
+            Scope::Repair | Scope::Restored(_) | Scope::Split(_) => {
                 self.due.contains_key(key)
                     || self.complete.contains(key)
                     || self.refused.contains_key(key)
@@ -207,7 +222,7 @@ impl Selection {
 
         if !self.is_in_scope(&key) {
             let reason = match self.scope {
-                Scope::Repair | Scope::Split(None) => NOT_HERE,
+                Scope::Repair | Scope::Restored(_) | Scope::Split(None) => NOT_HERE,
                 Scope::All | Scope::Named(_) | Scope::Split(Some(_)) => "not in --pubkey-file",
             };
             return outcome.skipped(Some(reason));
@@ -246,7 +261,7 @@ impl Selection {
                     missing.map(|key| (*key, format!("the keystore of {key} was not found"))),
                 );
             }
-            Scope::Repair | Scope::Split(_) => errors.extend(
+            Scope::Repair | Scope::Restored(_) | Scope::Split(_) => errors.extend(
                 self.refused
                     .clone()
                     .into_iter()
