@@ -5,8 +5,8 @@
 
 use super::backup_contents::Contents;
 use super::backup_dir;
+use super::backup_fetched::{Fetched, Reading};
 use super::backup_keys::{MasterKeyArgs, NeededKey, needed_keys};
-use super::backup_newer::NewerBackup;
 use crate::access::AccessArgs;
 use crate::cluster::notices::notify_of_restore;
 use crate::exit::{CommandResult, Exit};
@@ -16,14 +16,12 @@ use clap::{Args, Subcommand};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::{format_ms, now_ms};
 use consigner_base::{bail, durable};
-use consigner_client::LONG_TIMEOUT;
+use consigner_client::cross_check::backup;
 use consigner_client::job::{failed, usage};
 use consigner_keys::backup::{BackupPassphrase, decrypt, encrypt};
 use consigner_raft::{BackupSummary, Maxima, read_backup};
 use consigner_restore::backup::{read_and_decrypt, read_passphrase};
 use consigner_rules::State;
-use consigner_wire::path;
-use http::Method;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -80,7 +78,8 @@ keys requires both the passphrase and the cluster's master key (key file, KMS or
 those apart from the backup. The cluster keeps signing during a backup.
 The backup of a newer cluster is saved with a warning that says what could not be checked, and
 --keep then deletes nothing. Only a newer program can verify it.
-Exit codes: 0 the backup is good, or saved with that warning, 1 it is not, 2 usage.";
+Exit codes: 0 the backup is good, or saved with that warning, 1 it is not, 2 usage, 3 it is saved, but the
+cluster has threshold keys and no second node confirms it.";
 
 pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     if let Some(BackupCommand::Verify(args)) = &args.command {
@@ -111,27 +110,28 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
         )));
     }
 
-    let response = client
-        .call(Method::GET, path::BACKUP, &[], Bytes::new(), LONG_TIMEOUT)
-        .await?
-        .ok()?;
-    let content = response.response.body;
-
-    if let Some(newer) = NewerBackup::detect(&content).context(&response.url)? {
-        write_backup(&file, &passphrase, content).await?;
-        newer.report(&file, args.access.json);
-        if args.keep.is_some() {
-            output::stderr_line(&format!(
-                "warning: --keep deletes no older backup until this program is upgraded, so {} \
-                 keeps growing",
-                to.display()
-            ));
-        }
-        return Ok(Exit::Done);
+    let mut doubts = Vec::new();
+    let Fetched { content, reading } = backup::fetch(&client).await?.take(&mut doubts);
+    write_backup(&file, &passphrase, content).await?;
+    if !doubts.is_empty() {
+        report_unconfirmed(&file, &doubts, args.access.json);
+        return Ok(Exit::Partly);
     }
 
-    let (summary, state) = read_backup(&content).context(&response.url)?;
-    write_backup(&file, &passphrase, content).await?;
+    let (summary, state) = match reading {
+        Reading::Complete(summary, state) => (summary, state),
+        Reading::Newer(newer) => {
+            newer.report(&file, args.access.json);
+            if args.keep.is_some() {
+                output::stderr_line(&format!(
+                    "warning: --keep deletes no older backup until this program is upgraded, so {} \
+                     keeps growing",
+                    to.display()
+                ));
+            }
+            return Ok(Exit::Done);
+        }
+    };
     print_summary(&file, &summary, &state, false, args.access.json);
 
     // Do not prune after a backup without keys: deleting all of them may have been a mistake.
@@ -142,6 +142,17 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
         })?;
     }
     Ok(Exit::Done)
+}
+
+fn report_unconfirmed(file: &Path, doubts: &[String], json: bool) {
+    if json {
+        output::json(&serde_json::json!({"file": file, "doubts": doubts}));
+    }
+    output::stderr_line(&format!(
+        "{} is saved, but it is only one node's word, so no older backup is deleted: {}",
+        file.display(),
+        doubts.join("; ")
+    ));
 }
 
 fn read_new_passphrase(passphrase_file: &Path) -> Result<BackupPassphrase> {

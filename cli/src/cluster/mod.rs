@@ -4,6 +4,7 @@ mod accept_restart;
 pub(crate) mod backup;
 mod backup_contents;
 mod backup_dir;
+mod backup_fetched;
 mod backup_keys;
 mod backup_newer;
 pub(crate) mod init;

@@ -5,8 +5,9 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::{ArgGroup, Args};
+use consigner_base::error::Context as _;
 use consigner_client::job::{failed, usage};
-use consigner_client::{ClusterClient, QUICK_TIMEOUT};
+use consigner_client::{ClusterClient, QUICK_TIMEOUT, cross_check};
 use consigner_directory::retired::Retired;
 use consigner_operator_cluster::policy::read;
 use consigner_rules::Policy;
@@ -88,16 +89,15 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
         planned
     } else {
         // The version guarantees that the changes shown are the changes made.
-        let replaces = Some(args.replaces.unwrap_or(planned.version));
-        node.post(
-            path::POLICY_APPLY,
-            &ApplyPolicy {
-                dry_run: false,
-                replaces,
-                ..dry_run_request
-            },
-        )
-        .await?
+        let request = ApplyPolicy {
+            dry_run: false,
+            replaces: Some(args.replaces.unwrap_or(planned.version)),
+            ..dry_run_request
+        };
+        let applied = node.post(path::POLICY_APPLY, &request).await?;
+        let confirmed = cross_check::confirm_policy(&node, &request.policy).await;
+        confirmed.context("the policy may not be in force")?;
+        applied
     };
 
     let report = json!({"version": version, "dry_run": args.dry_run, "changes": changes, "warnings": warnings});

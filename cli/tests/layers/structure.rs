@@ -258,6 +258,7 @@ fn only_the_top_layer_of_raft_names_the_cluster() {
 /// The modules that decide about keys, with their submodules.
 const DECIDING: &[&str] = &[
     "cli::beacon",
+    "cli::cluster::backup",
     "cli::history",
     "cli::keys",
     "operator-cluster::beacons",

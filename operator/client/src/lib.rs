@@ -69,8 +69,10 @@ pub struct ClusterClient {
     contact: Arc<Mutex<Contact>>,
     /// The endpoint that responded last.
     last_endpoint: Arc<Mutex<String>>,
-    /// The file with the list of holders, if the certificate is marked for threshold keys.
-    holder_list: Option<PathBuf>,
+    /// Where the list of holders lies, if the cluster has threshold keys.
+    holder_list: PathBuf,
+    /// Whether the certificate is marked for threshold keys.
+    is_marked: bool,
     /// The holders' ids as this client's first import saw them. Later imports fail if one has changed.
     holder_ids: Arc<OnceLock<Vec<HolderId>>>,
     are_old_holders_stopped: bool,
@@ -180,7 +182,8 @@ impl ClusterClient {
             instance: Arc::default(),
             contact: Arc::default(),
             last_endpoint: Arc::default(),
-            holder_list: is_marked.then(|| tls.cert.with_file_name(HOLDER_LIST_FILE)),
+            holder_list: tls.cert.with_file_name(HOLDER_LIST_FILE),
+            is_marked,
             holder_ids: Arc::default(),
             are_old_holders_stopped: false,
         })
@@ -233,7 +236,7 @@ impl ClusterClient {
 
     /// Whether the certificate is marked for threshold keys.
     pub const fn has_threshold_keys(&self) -> bool {
-        self.holder_list.is_some()
+        self.is_marked
     }
 
     /// The URLs of the nodes.

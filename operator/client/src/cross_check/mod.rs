@@ -9,6 +9,7 @@
 //! * What the operator says to protect a key reaches the holders, not only the log.
 //! * A doubt never passes for success. It is returned as an error, or in a [`Checked`].
 
+pub mod backup;
 mod checked;
 pub mod history;
 mod listing;
@@ -20,10 +21,10 @@ pub use listing::{KeyList, ListedKey, ListingEndpoint};
 pub use view::{ListedHost, View};
 
 use crate::holders::Holders;
-use crate::{CallError, ClusterClient, admin};
-use consigner_wire::ClusterStatus;
+use crate::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
 use consigner_wire::cluster_health::ClusterHealth;
 use consigner_wire::holder_health::HolderHealth;
+use consigner_wire::{ApplyPolicy, ClusterStatus, PolicyApplied, path};
 
 pub const UNMARKED: &str = "this certificate is not marked for threshold keys, so it cannot reach their holders. \
      Use the newest administrator's folder";
@@ -57,6 +58,23 @@ pub async fn confirm_status(
     agrees: impl Fn(&ClusterStatus) -> bool,
 ) -> Result<(), CallError> {
     confirm(client, async |node| Ok(agrees(&admin::status(node).await?))).await
+}
+
+/// With threshold keys, fails unless two listed nodes have this document as their policy. With whole keys, does
+/// nothing.
+pub async fn confirm_policy(client: &ClusterClient, document: &str) -> Result<(), CallError> {
+    // A dry run needs no other permission than the change itself.
+    let request = ApplyPolicy {
+        policy: document.to_owned(),
+        dry_run: true,
+        replaces: None,
+    };
+    confirm(client, async |node| {
+        let planned = node.post_within(path::POLICY_APPLY, &request, QUICK_TIMEOUT);
+        let PolicyApplied { changes, .. } = planned.await?;
+        Ok(changes.is_empty())
+    })
+    .await
 }
 
 /// Returns the number of listed holders, which is 0 with whole keys. Fails unless all of them answer.

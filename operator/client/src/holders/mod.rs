@@ -60,11 +60,21 @@ impl ClusterClient {
     /// The holders, if the certificate is marked for threshold keys. Fails if it is, but there is
     /// no usable list.
     pub fn holders(&self) -> Result<Option<Holders<'_>>, CallError> {
-        let Some(file) = &self.holder_list else {
-            return Ok(None);
-        };
+        self.is_marked.then(|| self.listed_holders()).transpose()
+    }
+
+    /// Like [`Self::holders`], but also for a role that has the list without the mark. Such a caller can give
+    /// no order, but can ask the nodes on the holders' hosts.
+    pub(crate) fn listed_nodes(&self) -> Result<Option<Holders<'_>>, CallError> {
+        let has_list = self.is_marked || self.holder_list.exists();
+        has_list.then(|| self.listed_holders()).transpose()
+    }
+
+    fn listed_holders(&self) -> Result<Holders<'_>, CallError> {
+        let file = &self.holder_list;
         let list = read_list(file).map_err(|reason| {
-            CallError::NoHolderList(format!("this certificate is for threshold keys, so the list of holders must lie beside it, \
+            CallError::NoHolderList(format!(
+                "this certificate is for threshold keys, so the list of holders must lie beside it, \
                  as `consigner init` writes it: {}: {reason}",
                 file.display()
             ))
@@ -78,10 +88,10 @@ impl ClusterClient {
             name,
             outage: OnceLock::new(),
         };
-        Ok(Some(Holders {
+        Ok(Holders {
             cluster: self,
             listed: list.into_iter().map(connect).collect(),
-        }))
+        })
     }
 }
 

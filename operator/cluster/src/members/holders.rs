@@ -12,6 +12,9 @@ use consigner_wire::ClusterStatus;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+/// How long a change of members may take to reach a second node.
+const REPLICATION_TIME: Duration = Duration::from_secs(3);
+
 /// Why a member may not leave. `doubts` has a clause for each host that could not be asked.
 #[derive(Debug, thiserror::Error)]
 enum TooFewHolders {
@@ -47,6 +50,18 @@ pub(super) async fn pass_on_deletions(client: &ClusterClient, notify: Notify<'_>
     {
         notify(Notice::DeletionsNotPassedOn(error.to_string()));
     }
+}
+
+/// Fails unless two listed nodes say that `id` is no member. The node that has answered the change may only have
+/// pretended, above all if it is the one that is to leave.
+pub(super) async fn confirm_has_left(client: &ClusterClient, id: u64) -> Result<()> {
+    let lacks_member = |status: &ClusterStatus| {
+        let own = status.reports().find(|node| node.id == status.node);
+        own.is_some_and(|node| !node.voters.contains(&id) && !node.learners.contains(&id))
+    };
+    let confirm = || cross_check::confirm_status(client, lacks_member);
+    let confirmed = retry(REPLICATION_TIME, |_| true, confirm).await;
+    confirmed.with_context(|| format!("node {id} may still be a member"))
 }
 
 /// Asks the holders themselves whether enough of them remain without the member `leaving`.

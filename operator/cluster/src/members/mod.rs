@@ -57,10 +57,12 @@ pub async fn change(
     notify: Notify<'_>,
 ) -> JobResult<MembershipChange> {
     let wait = terms.wait;
-    if let Change::Remove(id) | Change::Replace(ReplaceMember { id, .. }) = change
-        && !terms.allow_too_few_holders
-    {
-        holders::check_enough_remain(client, *id, wait).await?;
+    let leaving = match change {
+        Change::Remove(id) | Change::Replace(ReplaceMember { id, .. }) => Some(*id),
+        Change::Add(_) | Change::Promote(_) | Change::Move(_) | Change::TransferLeader(_) => None,
+    };
+    if let Some(id) = leaving.filter(|_| !terms.allow_too_few_holders) {
+        holders::check_enough_remain(client, id, wait).await?;
     }
 
     let members = match change {
@@ -76,6 +78,9 @@ pub async fn change(
 
     if matches!(change, Change::Add(_) | Change::Replace(_)) {
         holders::pass_on_deletions(client, notify).await;
+    }
+    if let Some(id) = leaving {
+        holders::confirm_has_left(client, id).await?;
     }
     Ok(members)
 }
