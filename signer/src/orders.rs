@@ -2,6 +2,7 @@
 
 use crate::error::SignerError;
 use crate::signer::Signer;
+use crate::threshold::DRAIN_TIME;
 use consigner_base::error::one_line;
 use consigner_keys::keyholder::shares::{ORDER_KEYS_MAX, Order, OrderAnswer};
 use consigner_rules::PublicKey;
@@ -35,11 +36,22 @@ impl Signer {
             | Order::Raise { .. }
             | Order::BoundFloor(_) => {}
         }
-        self.keys
-            .loader
-            .order_holder(order)
-            .await
-            .map_err(unavailable)
+        let dealings = self.threshold.as_ref().map(|threshold| &threshold.dealings);
+        if let Some(dealings) = dealings
+            && matches!(&order, Order::Stop { stop, .. } if stop.next.is_some())
+        {
+            dealings.note_stop(&keys);
+            if !self.open_shares(&keys).await.is_empty() {
+                tokio::time::sleep(DRAIN_TIME).await;
+            }
+        }
+
+        let is_accept = matches!(order, Order::Accept { .. });
+        let answer = self.keys.loader.order_holder(order).await;
+        if let Some(dealings) = dealings.filter(|_| is_accept) {
+            dealings.note_accept(&keys);
+        }
+        answer.map_err(unavailable)
     }
 
     /// One page of the validators for which this host's holder has ever had an order.

@@ -102,7 +102,7 @@ impl Signer {
         {
             permitted.check().map_err(|_| SignError::NotPermitted)?;
             // Boxed, so that requests for whole keys do not carry this future.
-            return Ok(Box::pin(threshold.batcher.sign(permitted)).await?);
+            return Ok(Box::pin(threshold.sign(permitted)).await?);
         }
 
         Ok(self.keys.loader.keyring().sign(permitted).await?)

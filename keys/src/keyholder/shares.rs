@@ -14,6 +14,7 @@ use consigner_rules::threshold::{ShareId, Stop};
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Signable, Violation};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 
 /// The most questions in one call. Their answers take 30 kB.
 pub const QUESTIONS_MAX: usize = 128;
@@ -100,6 +101,9 @@ pub enum Order {
         justified: Option<Epoch>,
         /// Each validator's merged watermarks, and its share, encrypted to the keyholder.
         shares: Vec<(HistoryImport, Parcel)>,
+        /// The validators whose floor this holder may keep. Empty unless [`OrderAnswer::can_keep_floors`].
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        kept_floors: BTreeSet<PublicKey>,
     },
     /// See [`Record::correct_floor`]. Applies to all validators.
     CorrectFloors {
@@ -156,6 +160,9 @@ pub struct OrderAnswer {
     pub counts: ShareCounts,
     /// One for each of [`Order::keys`].
     pub keys: Vec<Result<KeyReport, OrderRefusal>>,
+    /// `false` from a holder of 0.5.0, which would refuse an order with `kept_floors`.
+    #[serde(default)]
+    pub can_keep_floors: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

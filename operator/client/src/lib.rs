@@ -234,6 +234,11 @@ impl ClusterClient {
         self
     }
 
+    /// What [`Self::with_old_holders_stopped`] has set.
+    pub const fn are_old_holders_stopped(&self) -> bool {
+        self.are_old_holders_stopped
+    }
+
     /// Whether the certificate is marked for threshold keys.
     pub const fn has_threshold_keys(&self) -> bool {
         self.is_marked

@@ -168,6 +168,25 @@ pub fn best_dealing(reports: &[Option<Report>]) -> Option<(Vec<usize>, usize)> {
     dealings.max_by_key(|(positions, needed)| positions.len().cast_signed() - needed.cast_signed())
 }
 
+/// (n) The positions of the holders that keep their floors when they get new shares, so that the key misses no duty.
+///
+/// A floor stands for messages that the holders never saw. If a threshold of them can still sign with one dealing,
+/// the key was never deleted since, so their watermarks and their floors cover all that it has signed. That is
+/// not certain if the operator brings another signer's history, or says that holders are lost.
+pub fn floor_keepers(
+    reports: &[Option<Report>],
+    has_history: bool,
+    are_others_stopped: bool,
+) -> Vec<usize> {
+    if has_history || are_others_stopped || deletions(reports) > 0 {
+        return Vec::new();
+    }
+    // A liar can claim a dealing of its own, with a threshold of one.
+    let signers = best_dealing(reports)
+        .filter(|(positions, needed)| positions.len() >= WITNESSES.max(*needed));
+    signers.map(|(positions, _)| positions).unwrap_or_default()
+}
+
 /// Whether the floor in `report` needs the operator's correction: it lies in the future, or it
 /// refuses the votes that the other holders sign. The ordinary floor of an import passes by itself.
 pub fn is_floor_stuck(report: &Report, reports: &[Option<Report>]) -> bool {

@@ -72,6 +72,15 @@ pub struct Waivers {
     pub are_others_stopped: bool,
 }
 
+/// What a command says about the floor that comes with a share.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct FloorTerms {
+    /// The justified epoch, which becomes the source of a new floor.
+    pub justified: Option<Epoch>,
+    /// Whether the holder is one of the [`super::census::floor_keepers`].
+    pub may_keep: bool,
+}
+
 /// Why a holder does not follow an order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OrderRefusal {
@@ -186,7 +195,7 @@ impl Record {
         watermarks: &mut History,
         recent: &mut RecentSteps,
         merged: &HistoryImport,
-        justified: Option<Epoch>,
+        terms: FloorTerms,
     ) -> Result<(), OrderRefusal> {
         // (d) If another stop has come in between, its command has counted this holder as stopped,
         // so the holder must not start again.
@@ -200,16 +209,21 @@ impl Record {
 
         merge_history(watermarks, recent, merged);
 
-        // The new floor replaces the old one. That loses nothing: the old floor was for an earlier moment, or
-        // else it came from a wrong clock.
-        self.floor = holder.import_floor(order.at_ms).map(|marks| {
-            let floor = ActiveFloor {
-                marks,
-                cause: FloorCause::NewKey,
-                set_at_ms: holder.now_ms,
-            };
-            floor.corrected(marks, justified)
-        });
+        // (n) The command has judged the reports from before its stop. A deletion may have come in between, and
+        // an import that undoes one clears `accepted_as`.
+        let keeps_floor = terms.may_keep && self.accepted_as == Some(holder.id);
+        if !keeps_floor {
+            // The new floor replaces the old one. That loses nothing: the old floor was for an earlier moment,
+            // or else it came from a wrong clock.
+            self.floor = holder.import_floor(order.at_ms).map(|marks| {
+                let floor = ActiveFloor {
+                    marks,
+                    cause: FloorCause::NewKey,
+                    set_at_ms: holder.now_ms,
+                };
+                floor.corrected(marks, terms.justified)
+            });
+        }
         self.sets = order.next.iter().cloned().collect();
         self.share = Some(share);
         self.accepted_as = Some(holder.id);

@@ -6,7 +6,7 @@
 //! reports.
 //!
 //! To *deal* a key is to split it into new shares, and a *set* is the holders among which it is
-//! split. The *listed* holders are those that the command calls. The letters (a) to (m) are the
+//! split. The *listed* holders are those that the command calls. The letters (a) to (n) are the
 //! rules of docs/internals/threshold.md.
 
 pub mod agreement;

@@ -29,6 +29,7 @@ const RESUME: Plan = Plan::new(Kind::Resume).with_justified(Justified::Lowest);
 
 // The liar is the lowest bit.
 const FOUR: Group = 0b00_1111;
+const SIX: Group = 0b11_1111;
 const ONE_REPLACED: Group = 0b01_0111;
 const TWO_REPLACED: Group = 0b11_0011;
 const ANY_OF_FIVE: Lists = Lists::Any {
@@ -167,6 +168,34 @@ const STALLED_CHAIN: Scenario = Scenario {
     ..COMING_BACK
 };
 
+/// A host is replaced while the floor of the first import may still last, and the key then moves on.
+const REPAIRED: Scenario = Scenario {
+    plans: &[TAKE_IN.atomic(), IMPORT, DELETE.atomic()],
+    lists: Lists::Each(&[FOUR, ONE_REPLACED, ONE_REPLACED]),
+    ..COMING_BACK
+};
+
+/// Two of six holders may miss the deletion. With the liar, they are enough to sign among the four that remain.
+const BACK_WITH_FEWER_HOLDERS: Scenario = Scenario {
+    plans: &[IMPORT.atomic(), DELETE, TAKE_IN.atomic()],
+    lists: Lists::Each(&[SIX, SIX, FOUR]),
+    rivals: &[double_vote(FIRST_EPOCH + 1)],
+    epochs: 1,
+    ..COMING_BACK
+};
+
+/// The repair's clock is ahead, so that a deletion and a return can come between its inspection and its stop.
+const BACK_DURING_REPAIR: Scenario = Scenario {
+    plans: &[
+        IMPORT.atomic(),
+        IMPORT.with_clock_error(3_000),
+        DELETE.atomic(),
+        TAKE_IN,
+    ],
+    lists: Lists::Same(FOUR),
+    ..BACK_WITH_FEWER_HOLDERS
+};
+
 const LATE_CORRECTION: Scenario = Scenario {
     plans: &[IMPORT.atomic(), RESUME, DELETE.atomic(), TAKE_IN.atomic()],
     ..COMING_BACK
@@ -294,6 +323,13 @@ fn floors_may_be_corrected() {
 }
 
 #[test]
+fn holders_that_could_sign_all_along_may_keep_their_floors() {
+    REPAIRED.holds();
+    BACK_WITH_FEWER_HOLDERS.holds();
+    BACK_DURING_REPAIR.holds();
+}
+
+#[test]
 fn floors_cover_what_lost_holders_have_signed() {
     IMPORT_AFTER_LOSS.holds();
     DELETION_AFTER_LOSS.holds();
@@ -365,6 +401,8 @@ fn without_any_rule_for_floors_the_key_signs_twice() {
     for (rule, scenario) in [
         (Rule::Floor, arriving),
         (Rule::FloorHasSource, arriving),
+        (Rule::OnlySignersKeepFloors, COMING_BACK),
+        (Rule::KeptDealingCanSign, BACK_WITH_FEWER_HOLDERS),
         (Rule::NoOlderCorrection, LATE_CORRECTION),
         (Rule::Ceiling, IMPORT_AFTER_LOSS),
         (Rule::ExportHasFloors, PASSING_THROUGH),

@@ -53,6 +53,10 @@ pub enum Rule {
     HistoryReachesHolders,
     /// (m)
     HistoryReachesEverySet,
+    /// (n)
+    OnlySignersKeepFloors,
+    /// (n)
+    KeptDealingCanSign,
     LogOnlyRaisesExport,
     LoggedRecordIsTimely,
     Redating,

@@ -2,18 +2,23 @@
 //! messages in `batch`es, and asks all holders about each batch in one `round`.
 
 mod batch;
+mod dealing;
 mod holder;
 mod probe;
 mod round;
 
+pub(crate) use dealing::DRAIN_TIME;
 pub use round::{HOLDER_DEADLINE, HoldersError, WRONG_PARTIALS};
 
 use crate::keys::view::KeyView;
 use batch::Batcher;
+use consigner_keys::keyholder::SignRequest;
 use consigner_keys::keyholder::shares::Host;
 use consigner_raft::Committer;
+use consigner_rules::Signature;
 use consigner_rules::clock::SlotClock;
 use consigner_rules::threshold::limits::{Exits, Limits};
+use dealing::Dealings;
 use holder::LocalHolder;
 use round::Holders;
 use std::sync::Arc;
@@ -33,7 +38,8 @@ pub struct HolderSettings {
 
 pub(crate) struct Threshold {
     pub(crate) admins: Vec<String>,
-    pub(crate) batcher: Batcher,
+    pub(crate) dealings: Dealings,
+    batcher: Batcher,
     local: Arc<LocalHolder>,
 }
 
@@ -55,9 +61,20 @@ impl Threshold {
         tokio::spawn(probe::keep_probing(Arc::downgrade(&holders)));
         Self {
             admins: settings.admins,
+            dealings: Dealings::default(),
             batcher: Batcher::start(&holders),
             local,
         }
+    }
+
+    /// See [`Batcher::sign`].
+    pub(crate) async fn sign(&self, request: SignRequest) -> Result<Signature, HoldersError> {
+        let ask = || self.batcher.sign(request);
+        let lacks_shares =
+            |answer: &Result<_, _>| matches!(answer, Err(HoldersError::Unavailable(_)));
+        self.dealings
+            .wait_out(&request.public_key, ask, lacks_shares)
+            .await
     }
 
     pub(crate) fn set_exits(&self, exits: Exits) {

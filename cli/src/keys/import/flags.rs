@@ -78,7 +78,7 @@ pub(super) struct CommonArgs {
 #[derive(Debug, Args)]
 pub(crate) struct SupplyArgs {
     /// For threshold keys: replace the shares even of keys that all holders have, which makes stolen
-    /// shares worthless. Each key pauses until the next epoch
+    /// shares worthless
     #[arg(long)]
     pub(crate) fresh_shares: bool,
     #[command(flatten)]

@@ -8,7 +8,9 @@ use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::Share;
 use consigner_rules::slashing::ActiveFloor;
 use consigner_rules::threshold::Stop;
-use consigner_rules::threshold::holder::{Holder, OrderRefusal, Record, Waivers, merge_history};
+use consigner_rules::threshold::holder::{
+    FloorTerms, Holder, OrderRefusal, Record, Waivers, merge_history,
+};
 use consigner_rules::threshold::resume::{self, ALL_KEYS};
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
 
@@ -34,9 +36,14 @@ impl ShareHolder {
                 stop,
                 justified,
                 shares,
+                kept_floors,
             } => {
                 let shares = self.open_parcels(shares, parcel_key).await?;
-                self.accept(&holder, &stop, justified, shares).await?
+                let floor_of = |key: &PublicKey| FloorTerms {
+                    justified,
+                    may_keep: kept_floors.contains(key),
+                };
+                self.accept(&holder, &stop, floor_of, shares).await?
             }
             Order::CorrectFloors { at_ms, justified } => {
                 self.correct_floors(&holder, at_ms, justified)?;
@@ -61,6 +68,7 @@ impl ShareHolder {
             recipient: parcel_key.recipient(),
             counts: self.counts(holder.id),
             keys,
+            can_keep_floors: true,
         })
     }
 
@@ -112,7 +120,12 @@ impl ShareHolder {
         }
 
         let stop_key = |(key, waivers)| {
-            let mut record = self.record(holder, &key);
+            // A deleted key's record takes over the floor of the last resume, which belongs in its export. Any
+            // other record stays without it, so that a later resume can still shorten that floor.
+            let mut record = match stop.next {
+                Some(_) => shares.lock().record(&key),
+                None => self.record(holder, &key),
+            };
             record.stop(holder, stop, waivers)?;
             self.commit(key, record, None);
             Ok(self.report(holder, &key))
@@ -142,16 +155,16 @@ impl ShareHolder {
         &self,
         holder: &Holder,
         stop: &Stop,
-        justified: Option<Epoch>,
+        floor_of: impl Fn(&PublicKey) -> FloorTerms,
         shares: Vec<(HistoryImport, Share)>,
     ) -> Result<Reports, Refusal> {
         let mut prepared = Vec::with_capacity(shares.len());
         for (merged, share) in shares {
             let key = merged.public_key;
-            let mut record = self.record(holder, &key);
+            let mut record = self.watermarks.shares.lock().record(&key);
             let is_repeat = record.share.is_some();
             let result = self.watermarks.update(key, |watermarks, recent| {
-                record.accept(holder, stop, watermarks, recent, &merged, justified)
+                record.accept(holder, stop, watermarks, recent, &merged, floor_of(&key))
             });
 
             let change = result.map(|()| (!is_repeat).then_some((record, share)));

@@ -166,6 +166,7 @@ impl Site {
             stop,
             justified: None,
             shares: vec![(merged.as_import(KEY), parcel)],
+            kept_floors: [].into(),
         };
         for _repeat in 0..2 {
             let report = self.order(accept.clone()).await.keys.remove(0).unwrap();

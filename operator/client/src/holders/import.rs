@@ -1,7 +1,8 @@
 //! Imports threshold keys. This is the only place where shares are made.
 //!
 //! An import stops the key at the holders, gives them new shares, and records the key in the log. A stopped key
-//! signs nothing until it has shares again, so the import first checks that the holders would accept it.
+//! signs nothing until it has shares again, so the import first checks that the holders would accept it. The
+//! repair of a key that can sign sets no floor at its old holders, and leaves the log as it is.
 
 use super::{Answers, Holders, key_error, parse_history, refusal};
 use crate::keys::{self, ImportTerms};
@@ -16,8 +17,8 @@ use consigner_keys::threshold::split;
 use consigner_rules::clock::{SlotClock, is_dated_ahead};
 use consigner_rules::slashing::{Floor, History};
 use consigner_rules::threshold::Stop;
-use consigner_rules::threshold::census::{doubts_listing, spare_holders};
-use consigner_rules::threshold::command::{check_import, is_timely, may_sign_elsewhere};
+use consigner_rules::threshold::census::{doubts_listing, floor_keepers, spare_holders};
+use consigner_rules::threshold::command::{Report, check_import, is_timely, may_sign_elsewhere};
 use consigner_rules::threshold::holder::{OrderRefusal, Waivers};
 use consigner_rules::threshold::resume::Bounds;
 use consigner_rules::{Epoch, HistoryImport, PublicKey};
@@ -47,10 +48,23 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A key on its way to the holders.
 struct Candidate<'a> {
     secret: &'a SecretKey,
+    terms: KeyTerms,
+}
+
+/// What the orders say about one key.
+struct KeyTerms {
     /// The history that the operator gave. After the stop, it includes the holders' watermarks.
     history: HistoryImport,
     /// What the operator asserts with the stop, for each listed holder in turn.
     waivers: Vec<Waivers>,
+    /// The positions of the holders that keep their floors. Empty unless the key can sign on through a repair.
+    floor_keepers: Vec<usize>,
+}
+
+impl Candidate<'_> {
+    const fn key(&self) -> PublicKey {
+        self.terms.history.public_key
+    }
 }
 
 /// The keys that cannot be imported, with the reasons.
@@ -58,10 +72,10 @@ type Failures = BTreeMap<PublicKey, String>;
 
 /// The result of rehearsing the import of one batch, before any key is stopped.
 struct Plan {
-    /// How long to wait before stopping keys that sign.
+    /// How long to wait before stopping keys that sign and get new floors.
     pause: Option<Duration>,
     stop: Stop,
-    ready: BTreeMap<PublicKey, (HistoryImport, Vec<Waivers>)>,
+    ready: BTreeMap<PublicKey, KeyTerms>,
     /// The keys in `ready` that cannot sign now, because too few holders have a share.
     without_shares: Vec<PublicKey>,
     failures: Failures,
@@ -128,12 +142,8 @@ impl Holders<'_> {
             ..
         } = plan;
         let candidates = keys.iter().zip(secrets).filter_map(|(key, secret)| {
-            let (history, waivers) = ready.remove(key)?;
-            Some(Candidate {
-                secret,
-                history,
-                waivers,
-            })
+            let terms = ready.remove(key)?;
+            Some(Candidate { secret, terms })
         });
 
         let (answers, stopped) = self
@@ -148,12 +158,14 @@ impl Holders<'_> {
             .await;
         failures.extend(dealt.map_err(|error| CallError::Crypto(format!("{STOPPED}: {error}")))?);
 
+        // The log lists a repaired key already. Recording it again would only set a floor there.
+        let (repaired, others): (Vec<_>, Vec<_>) = stopped
+            .iter()
+            .partition(|candidate| !candidate.terms.floor_keepers.is_empty());
+
         // Record a key even if one holder has missed its share, because the others can sign. A split is the
         // exception: its record erases the whole key, so it waits until every holder has its share.
-        let mut dealt: Vec<_> = stopped
-            .iter()
-            .map(|candidate| candidate.history.public_key)
-            .collect();
+        let mut dealt: Vec<_> = others.into_iter().map(Candidate::key).collect();
         dealt.retain(|key| !(terms.splits_whole_keys && failures.contains_key(key)));
         let record = || self.record(&dealt, terms);
         let recorded = retry(RETRY_TIMEOUT, CallError::is_transient, record).await;
@@ -166,6 +178,14 @@ impl Holders<'_> {
         })?;
 
         let mut statuses: BTreeMap<_, _> = dealt.into_iter().zip(recorded).collect();
+        statuses.extend(repaired.into_iter().map(|candidate| {
+            let status = KeyStatus {
+                pubkey: Some(candidate.key().to_string()),
+                status: "imported".to_owned(),
+                message: None,
+            };
+            (candidate.key(), status)
+        }));
         statuses.extend(
             failures
                 .into_iter()
@@ -333,20 +353,28 @@ impl Holders<'_> {
         let mut without_shares = Vec::new();
         let mut pause = None;
         for (index, key) in keys.into_iter().enumerate() {
-            let with_share = answers
-                .reports(index)
-                .into_iter()
-                .flatten()
-                .find(|report| report.record.share.is_some());
-            pause = pause.or_else(|| rest_of_epoch(with_share?.holder.clock?, now_ms()));
+            let reports = answers.reports(index);
+            let floor_keepers = self.floor_keepers(&key, &reports, terms);
+            if floor_keepers.is_empty() {
+                let with_share = reports
+                    .iter()
+                    .flatten()
+                    .find(|report| report.record.share.is_some());
+                pause = pause.or_else(|| rest_of_epoch(with_share?.holder.clock?, now_ms()));
+            }
 
             let history = histories
                 .remove(&key)
                 .unwrap_or_else(|| History::default().as_import(key));
             match self.rehearse(&answers, index, &stop, &history, terms) {
                 Ok(waivers) => {
-                    ready.insert(key, (history, waivers));
-                    if spare_holders(&answers.reports(index), 0).is_none() {
+                    let terms = KeyTerms {
+                        history,
+                        waivers,
+                        floor_keepers,
+                    };
+                    ready.insert(key, terms);
+                    if spare_holders(&reports, 0).is_none() {
                         without_shares.push(key);
                     }
                 }
@@ -360,6 +388,26 @@ impl Holders<'_> {
             without_shares,
             failures,
         })
+    }
+
+    /// The holders that keep their floors. Any other import than a repair may bring the key from another signer.
+    fn floor_keepers(
+        &self,
+        key: &PublicKey,
+        reports: &[Option<Report>],
+        terms: ImportTerms<'_>,
+    ) -> Vec<usize> {
+        let is_repair = terms.repairable.is_some_and(|keys| keys.contains(key))
+            && !terms.splits_whole_keys
+            && !terms.accept.contains(key);
+        if !is_repair {
+            return Vec::new();
+        }
+        floor_keepers(
+            reports,
+            terms.history.is_some(),
+            self.cluster.are_old_holders_stopped,
+        )
     }
 
     /// Fails if a holder's id differs from the one that this client first saw. Each import makes the holders
@@ -438,7 +486,7 @@ impl Holders<'_> {
             stop: stop.clone(),
             keys: candidates
                 .iter()
-                .map(|candidate| (candidate.history.public_key, candidate.waivers[holder]))
+                .map(|candidate| (candidate.key(), candidate.terms.waivers[holder]))
                 .collect(),
         };
         let answers = self
@@ -446,20 +494,20 @@ impl Holders<'_> {
             .await;
 
         let mut stopped = Vec::new();
-        for (index, candidate) in candidates.into_iter().enumerate() {
+        for (index, mut candidate) in candidates.into_iter().enumerate() {
             let reports = answers.reports(index);
             match check_import(
                 &reports,
-                &candidate.history,
+                &candidate.terms.history,
                 self.cluster.are_old_holders_stopped,
             ) {
-                Ok(history) => stopped.push(Candidate {
-                    history,
-                    ..candidate
-                }),
+                Ok(history) => {
+                    candidate.terms.history = history;
+                    stopped.push(candidate);
+                }
                 Err(obstacle) => {
                     let reason = format!("{STOPPED}: {}", answers.describe(index, &obstacle));
-                    failures.insert(candidate.history.public_key, reason);
+                    failures.insert(candidate.key(), reason);
                 }
             }
         }
@@ -477,10 +525,8 @@ impl Holders<'_> {
     ) -> Result<Failures, Error> {
         let mut parcels = vec![Vec::new(); holders.len()];
         let mut share_keys = vec![Vec::new(); holders.len()];
-        for Candidate {
-            secret, history, ..
-        } in stopped
-        {
+        for Candidate { secret, terms } in stopped {
+            let history = &terms.history;
             let shares = split(secret, u8::try_from(holders.len())?)?;
             for (holder, (name, answer)) in self.names().zip(holders).enumerate() {
                 let id = stop.share_of(answer.holder.id);
@@ -498,10 +544,16 @@ impl Holders<'_> {
             }
         }
 
-        let orders = parcels.into_iter().map(|shares| Order::Accept {
-            stop: stop.clone(),
-            justified,
-            shares,
+        let orders = parcels.into_iter().enumerate().map(|(holder, shares)| {
+            let kept = stopped.iter().filter(|candidate| {
+                holders[holder].can_keep_floors && candidate.terms.floor_keepers.contains(&holder)
+            });
+            Order::Accept {
+                stop: stop.clone(),
+                justified,
+                shares,
+                kept_floors: kept.map(Candidate::key).collect(),
+            }
         });
         let answers = self.order_each(orders.collect()).await;
 
@@ -519,7 +571,7 @@ impl Holders<'_> {
             }
             if !reasons.is_empty() {
                 let reason = format!("{STOPPED}: {}", reasons.join("; "));
-                failures.insert(candidate.history.public_key, reason);
+                failures.insert(candidate.key(), reason);
             }
         }
         Ok(failures)

@@ -166,7 +166,8 @@ pub async fn import(
     };
     let to_send: Vec<_> = opening.named.keys().copied().collect();
     let pausing = selection.pausing_count();
-    if pausing > 0 {
+    let sets_floors = history.is_some() || client.are_old_holders_stopped() || selection.is_split();
+    if sets_floors && pausing > 0 {
         console.tell(Event::NewShares(pausing));
     }
     selection.confirm(&to_send, console)?;

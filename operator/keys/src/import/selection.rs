@@ -200,7 +200,7 @@ impl Selection {
         })
     }
 
-    /// How many keys that sign now will pause for their new shares.
+    /// How many keys that sign now get new shares, and so pause if those come with floors.
     pub(super) fn pausing_count(&self) -> usize {
         let due = self.due.iter();
         due.filter(|(key, signs)| **signs && self.sends(key))

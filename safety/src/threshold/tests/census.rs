@@ -7,7 +7,7 @@ use crate::threshold::census::Custody::{
     self, Absent, Held, PartlyDeleted, Stray, Unconfirmed, Unknown,
 };
 use crate::threshold::census::{
-    is_floor_stuck, may_finish_repair, may_trust_log, missed_deletion, spare_holders,
+    floor_keepers, is_floor_stuck, may_finish_repair, may_trust_log, missed_deletion, spare_holders,
 };
 use crate::threshold::holder::OrderRefusal;
 use crate::timeline::LONG_GAP_MS;
@@ -252,4 +252,23 @@ fn one_holder_cannot_confirm_a_clock() {
     assert_eq!(confirmed::<SlotClock>(&[]), None);
     assert_eq!(confirmed(&[forged, real]), None);
     assert_eq!(confirmed(&[forged, real, real]), Some(real));
+}
+
+#[test]
+fn floors_are_kept_only_by_a_threshold_of_signers_without_a_sign_of_another_signer() {
+    let keepers = |reports: &[Option<Report>]| floor_keepers(reports, false, false);
+    let mut reports = dealt(4);
+    assert_eq!(keepers(&reports), [0, 1, 2, 3]);
+    assert_eq!(floor_keepers(&reports, true, false), []);
+    assert_eq!(floor_keepers(&reports, false, true), []);
+
+    reports[3] = Some(after(holder(3), &deletion(NOW_MS)));
+    assert_eq!(keepers(&reports), []);
+    reports[3] = Some(new_report(holder(9)));
+    assert_eq!(keepers(&reports), [0, 1, 2]);
+    reports[2] = Some(new_report(holder(8)));
+    assert_eq!(keepers(&reports), []);
+
+    edit(&mut reports, 0).record.share.as_mut().unwrap().holders = 1;
+    assert_eq!(keepers(&reports), []);
 }

@@ -128,10 +128,50 @@ fn a_share_is_accepted_once_and_only_after_its_own_stop() {
         let recent = &mut RecentSteps::default();
         let merged = end_of(101).as_import(KEY);
         assert_eq!(
-            record.accept(&holder, order, watermarks, recent, &merged, Some(7)),
+            record.accept(&holder, order, watermarks, recent, &merged, justified(7)),
             expected
         );
         assert_eq!(report, before);
+    }
+}
+
+const fn justified(epoch: Epoch) -> FloorTerms {
+    FloorTerms {
+        justified: Some(epoch),
+        may_keep: false,
+    }
+}
+
+#[test]
+fn only_a_holder_that_has_had_the_key_all_along_keeps_its_floor() {
+    let later = at(NOW_MS + 2 * EPOCH_MS);
+    let floor_after = |mut record: Record, may_keep| {
+        let order = import(later.now_ms, 0..4);
+        let waivers = Waivers {
+            deleted_at_ms: record.deleted_at_ms(),
+            ..NO_WAIVERS
+        };
+        record.stop(&later, &order, waivers).unwrap();
+        let terms = FloorTerms {
+            justified: None,
+            may_keep,
+        };
+        let (watermarks, recent) = (&mut History::default(), &mut RecentSteps::default());
+        let accepted = record.accept(&later, &order, watermarks, recent, &nothing(), terms);
+        accepted.map(|()| record.floor.unwrap().marks).unwrap()
+    };
+    let mut deleted = with_share();
+    let stopped = deleted.stop(&later, &deletion(NOW_MS + 1), NO_WAIVERS);
+    stopped.unwrap();
+    let reinstalled = Record {
+        accepted_as: Some(id(9)),
+        ..with_share()
+    };
+
+    assert_eq!(floor_after(with_share(), true), FLOOR);
+    assert_eq!(floor_after(with_share(), false), end_of(102));
+    for record in [Record::default(), deleted, reinstalled] {
+        assert_eq!(floor_after(record, true), end_of(102));
     }
 }
 
@@ -169,7 +209,7 @@ fn a_clock_that_falls_behind_the_order_does_not_lower_the_floor() {
     let watermarks = &mut History::default();
     let recent = &mut RecentSteps::default();
     record
-        .accept(&at(0), &order, watermarks, recent, &nothing(), Some(7))
+        .accept(&at(0), &order, watermarks, recent, &nothing(), justified(7))
         .unwrap();
     assert_eq!(record.floor.unwrap().marks, Floor { source: 7, ..FLOOR });
 }
@@ -256,7 +296,14 @@ fn a_new_share_signs_no_late_message_of_its_own_key_even_if_no_watermark_rises()
     let mut record = Record::default();
     record.stop(&me, &order, Waivers::default()).unwrap();
     record
-        .accept(&me, &order, &mut watermarks, recent, &nothing(), None)
+        .accept(
+            &me,
+            &order,
+            &mut watermarks,
+            recent,
+            &nothing(),
+            FloorTerms::default(),
+        )
         .unwrap();
 
     assert!(!signs(recent, KEY, &mut watermarks, 9));

@@ -12,7 +12,7 @@ mod together;
 mod view;
 
 use super::command::Report;
-use super::holder::{Holder, Record, Waivers};
+use super::holder::{FloorTerms, Holder, Record, Waivers};
 use super::*;
 use crate::clock::SlotClock;
 use crate::primitives::{Epoch, PublicKey, Root};
@@ -91,7 +91,14 @@ fn follow(report: &mut Report, order: &Stop, merged: &HistoryImport) {
     if order.next.is_some() {
         let recent = &mut RecentSteps::default();
         record
-            .accept(holder, order, watermarks, recent, merged, None)
+            .accept(
+                holder,
+                order,
+                watermarks,
+                recent,
+                merged,
+                FloorTerms::default(),
+            )
             .unwrap();
     }
 }

@@ -6,10 +6,11 @@ use super::{Action, Group, HOSTS, KEY, LIAR, World, clock, host, members};
 use crate::scenario::{Justified, Kind, Plan, Rule, Scenario};
 use consigner_safety::primitives::{Epoch, OrderId};
 use consigner_safety::slashing::{History, HistoryImport};
+use consigner_safety::threshold::census::floor_keepers;
 use consigner_safety::threshold::command::{
     Obstacle, Report, check_deletion, check_import, may_sign_elsewhere,
 };
-use consigner_safety::threshold::holder::Waivers;
+use consigner_safety::threshold::holder::{FloorTerms, Waivers};
 use consigner_safety::threshold::protection::is_history_enforced;
 use consigner_safety::threshold::{HolderSet, Stop};
 use std::collections::BTreeMap;
@@ -22,6 +23,8 @@ pub struct Command {
     /// What each host reported at the inspection.
     deleted_at_ms: [Option<u64>; HOSTS],
     justified: Option<Epoch>,
+    /// The hosts that may keep their floors.
+    keepers: Group,
     /// The operator's history; once the key is dealt, the merged one.
     history: History,
     phase: Phase,
@@ -186,6 +189,7 @@ impl World {
                 Justified::Lowest => self.other.highest_source,
                 Justified::CurrentEpoch => clock().epoch_at(self.true_ms),
             }),
+            keepers: 0,
             history: if plan.has_history {
                 self.other.history
             } else {
@@ -274,6 +278,8 @@ impl World {
             return Err(Refusal::Deleted);
         }
 
+        command.keepers = self.floor_keepers(scenario, plan, command.list, &reports);
+
         for (host, entry) in members(command.list).zip(&mut reports) {
             // The liar can always show a record that passes.
             let Some(Report { holder, record, .. }) =
@@ -291,6 +297,37 @@ impl World {
             .check(scenario, plan, &mut reports)
             .map_err(Refusal::Obstacle)?;
         Ok(())
+    }
+
+    /// The liar claims whichever share lets most honest hosts keep their floors.
+    fn floor_keepers(
+        &self,
+        scenario: &Scenario,
+        plan: Plan,
+        list: Group,
+        reports: &[Option<Report>],
+    ) -> Group {
+        // Without a clock there are no floors, and the keepers would only multiply the states.
+        if !scenario.has_clock {
+            return 0;
+        }
+        let honest = members(list & self.honest);
+        if scenario.drops(Rule::KeptDealingCanSign) {
+            let with_share = honest.filter(|host| self.hosts[*host].share().is_some());
+            return with_share.map(|host| 1 << host).sum();
+        }
+
+        let keepers_beside = |share| {
+            let mut reports = reports.to_vec();
+            if list & !self.honest & (1 << LIAR) != 0 {
+                reports[LIAR].as_mut().unwrap().record.share = share;
+            }
+            let positions = floor_keepers(&reports, plan.has_history, plan.are_others_stopped);
+            let hosts = positions.into_iter().flat_map(|at| members(list).nth(at));
+            hosts.map(|host| 1 << host).sum::<Group>() & self.honest
+        };
+        let choices = honest.map(|host| keepers_beside(self.hosts[host].share()));
+        choices.max_by_key(|group| group.count_ones()).unwrap_or(0)
     }
 
     /// Takes the remaining steps of the newest command.
@@ -388,8 +425,12 @@ impl World {
         let holder = self.holder(scenario, host);
         let command = Arc::clone(&self.commands[index]);
         let order = (&command.order, command.history);
+        let terms = FloorTerms {
+            justified: command.justified,
+            may_keep: command.keepers & (1 << host) != 0,
+        };
         self.host_mut(host)
-            .accept(scenario, holder, order, command.justified)
+            .accept(scenario, holder, order, terms)
             .ok()?;
 
         if !self.other.is_running && self.have_all_accepted(&command) {

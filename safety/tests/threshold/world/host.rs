@@ -7,7 +7,7 @@ use consigner_safety::primitives::{Epoch, HolderId, Root};
 use consigner_safety::slashing::{AgreedDuty, History, RecentSteps, Step};
 use consigner_safety::threshold::command::Report;
 use consigner_safety::threshold::holder::{
-    Holder, MISDATED_MS, OrderRefusal, Record, Waivers, merge_history,
+    FloorTerms, Holder, MISDATED_MS, OrderRefusal, Record, Waivers, merge_history,
 };
 use consigner_safety::threshold::{ShareId, Stop};
 use std::mem::discriminant;
@@ -104,7 +104,7 @@ impl Host {
         scenario: &Scenario,
         holder: Holder,
         (order, mut merged): (&Stop, History),
-        justified: Option<Epoch>,
+        terms: FloorTerms,
     ) -> Result<(), OrderRefusal> {
         if scenario.drops(Rule::AcceptFollowsItsStop) {
             self.record.last_stop = Some(order.clone());
@@ -120,15 +120,13 @@ impl Host {
         };
 
         let merged = merged.as_import(KEY);
-        self.record.accept(
-            &holder,
-            order,
-            &mut self.watermarks,
-            recent,
-            &merged,
-            justified,
-        )?;
+        let floor = self.record.floor;
+        self.record
+            .accept(&holder, order, &mut self.watermarks, recent, &merged, terms)?;
 
+        if scenario.drops(Rule::OnlySignersKeepFloors) {
+            self.record.floor = floor.or(self.record.floor);
+        }
         if scenario.drops(Rule::Floor) {
             self.record.floor = None;
         }

@@ -193,6 +193,7 @@ impl Cast {
                 stop: stop.clone(),
                 justified: None,
                 shares: shares.collect(),
+                kept_floors: [].into(),
             };
             lab.order(place, &accept).await;
         }

@@ -8,8 +8,10 @@ mod image;
 pub(super) mod life;
 #[cfg(feature = "postgres")]
 mod moves;
+mod one_host;
 mod orders;
 pub(super) mod relay;
+mod renewal;
 mod repair;
 mod secrets;
 mod signing;

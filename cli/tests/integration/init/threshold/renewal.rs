@@ -1,0 +1,82 @@
+//! The repair of keys that can sign, which costs them no duty.
+
+use super::cluster::Cluster;
+use crate::common::patiently;
+use crate::init::front::{post, reports_of};
+use consigner_base::time::now_ms;
+use consigner_dev::signing::Duty;
+use consigner_keys::keyholder::shares::Order;
+use consigner_rules::PublicKey;
+use consigner_rules::primitives::OrderId;
+use consigner_rules::threshold::Stop;
+use consigner_rules::threshold::holder::{Record, Waivers};
+use consigner_wire::path;
+use std::time::{Duration, Instant};
+
+const REPAIR: &str = "keys repair --dir cluster --web3signer-config keys";
+
+async fn records(cluster: &Cluster, key: PublicKey) -> [Record; 4] {
+    let reports = reports_of(&cluster.site, key).await.into_iter();
+    let records: Vec<_> = reports.map(|report| report.record).collect();
+    records.try_into().unwrap()
+}
+
+/// Fails if the log or the holders refuse a vote for this very epoch.
+async fn assert_votes_at_once(cluster: &Cluster, key: PublicKey) {
+    let vote = cluster.vote(key, cluster.epoch(), 1);
+    cluster.assert_valid(&vote, &patiently(&cluster.validator(1), &vote).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_repair_sets_a_floor_only_at_a_new_holder() {
+    let mut cluster = Cluster::with_shares(4);
+    let key = cluster.keys()[0];
+    cluster.until_votes(key).await;
+    let imported = records(&cluster, key).await;
+
+    cluster.site.ends(0, &format!("{REPAIR} --fresh-shares"));
+    assert_votes_at_once(&cluster, key).await;
+    for (before, after) in imported.iter().zip(records(&cluster, key).await) {
+        assert_eq!(before.floor, after.floor);
+        assert_ne!(before.share, after.share);
+    }
+
+    cluster.renew_holder("node4").await;
+    cluster.site.ends(0, REPAIR);
+    assert_votes_at_once(&cluster, key).await;
+    let kept =
+        |records: [Record; 4]| [0, 1, 2, 3].map(|at| records[at].floor == imported[at].floor);
+    assert_eq!(
+        kept(records(&cluster, key).await),
+        [true, true, true, false]
+    );
+
+    let after_rollback = format!("{REPAIR} --fresh-shares --old-holders-stopped");
+    cluster.site.ends(0, &after_rollback);
+    assert_eq!(kept(records(&cluster, key).await), [false; 4]);
+
+    a_message_waits_for_its_keys_batch(&cluster, key).await;
+}
+
+/// Only the first holder is stopped, so the others could sign at once.
+async fn a_message_waits_for_its_keys_batch(cluster: &Cluster, public_key: PublicKey) {
+    let [record, ..] = records(cluster, public_key).await;
+    let order = Order::Stop {
+        stop: Stop {
+            id: OrderId([7; OrderId::LENGTH]),
+            at_ms: now_ms(),
+            ..record.last_stop.unwrap()
+        },
+        keys: vec![(public_key, Waivers::default())],
+    };
+    let began = Instant::now();
+    post(&cluster.admin(), path::HOLDER, &order).await;
+
+    let randao = Duty {
+        public_key,
+        body: cluster.chain.randao(1),
+    };
+    cluster.assert_valid(&randao, &patiently(&cluster.validator(1), &randao).await);
+    assert!(began.elapsed() >= Duration::from_secs(4));
+}
