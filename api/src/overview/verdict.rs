@@ -355,14 +355,11 @@ impl Facts<'_> {
 
         Some(match member.readiness {
             Readiness::Unreachable(error) => {
-                let mut advice = format!(
+                let advice = format!(
                     "Start it, or repair the network to it. If its disk is lost, run `consigner init node \
                      HOST --replaces {id}` and `consigner apply`; on Kubernetes, follow \
                      docs/runbooks/members.md."
                 );
-                if self.health.holders.is_some() {
-                    advice.push_str(" Give `apply` the keystores, for its `keys repair`.");
-                }
                 finding(
                     Level::Warning,
                     format!("{name} does not answer"),

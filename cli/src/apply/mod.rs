@@ -18,7 +18,6 @@ use clap::{Args, ValueEnum};
 use consigner_client::job::{JobError, failed, usage};
 use consigner_directory::goal::{Goal, LOCALHOST, Service};
 use consigner_directory::{Directory, admin_client, pending};
-use consigner_hosts::findings::Refusal;
 use consigner_hosts::options::{Options, Repair, Scope};
 use consigner_hosts::package::{Build, Package};
 use consigner_hosts::plan::Step;
@@ -101,7 +100,7 @@ enum Part {
 const EXAMPLES: &str = "Examples:
   consigner apply --dir cluster --package consigner_*.deb
   consigner apply --dir cluster --dry-run
-  consigner apply --dir cluster --from validator_keys --password-file password.txt
+  consigner apply --dir cluster --fresh-shares
 
 Change the directory with `consigner init`, then run this. It reaches the machines with `ssh`, as a user with sudo. It
 restarts one node at a time, and only while the others can sign. It may be killed and repeated.
@@ -140,8 +139,8 @@ async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
     }
     skip_machines(&mut goal, &args.skip, directory.has_daily_backups())?;
     let options = args.options(&goal, directory.has_threshold_keys())?;
-    let repair = (options.repair != Repair::NoKeystores)
-        .then(|| args.repair.job(&args.dir))
+    let repair = (directory.has_threshold_keys() && options.scope.has_joins())
+        .then(|| args.repair.job(&args.dir, false))
         .transpose()?;
     if options.scope == Scope::All {
         directory.check_is_updated()?;
@@ -202,7 +201,6 @@ fn explain_stop(stop: &Stop, goal: &Goal, has_acted: bool) -> JobError {
     };
     match stop {
         Stop::NotApproved => failed(UNCHANGED),
-        Stop::Refused(refusal @ Refusal::NoKeystores) => usage(describe_refusal(refusal, goal)),
         Stop::Refused(refusal) => stopped(&describe_refusal(refusal, goal), has_acted),
         Stop::Locked(host) => {
             let reason = format!(
@@ -312,7 +310,7 @@ impl ApplyArgs {
         let is_requested =
             self.repair.supply.fresh_shares || (has_threshold_keys && scope == Scope::Joins);
         if self.repair.given.is_empty() && !is_requested {
-            return Ok(Repair::NoKeystores);
+            return Ok(Repair::IfNeeded);
         }
         if !has_threshold_keys || !scope.has_joins() {
             return Err(usage(

@@ -10,7 +10,7 @@ use consigner_hosts::RepairJob;
 use consigner_operator_keys::import::Scope;
 use std::path::{Path, PathBuf};
 
-/// The flags that name the keystores. `--help` leaves the others to that of the repair.
+/// The flags that name the keystores.
 const PATHS: [&str; 3] = ["from", "password_file", "passwords"];
 
 #[derive(Debug)]
@@ -23,17 +23,17 @@ pub(crate) struct RepairFlags {
 
 impl RepairFlags {
     /// Checks what it can, because a mistake must show before the members change.
-    pub fn job(&self, dir: &Path) -> CommandResult<RepairJob> {
+    pub fn job(&self, dir: &Path, has_stopped_old_holders: bool) -> CommandResult<RepairJob> {
         for path in &self.paths {
             std::fs::File::open(path)
                 .map_err(|error| usage(format!("{} cannot be read: {error}", path.display())))?;
         }
-        Ok(RepairJob {
-            request: self
-                .supply
-                .request(Scope::Repair, &AccessArgs::of_directory(dir))?,
-            are_old_holders_stopped: self.supply.are_old_holders_stopped(),
-        })
+        let access = AccessArgs::of_directory(dir);
+        Ok(RepairJob::new(
+            self.supply
+                .request_with_any_sources(Scope::Repair, &access)?,
+            has_stopped_old_holders || self.supply.are_old_holders_stopped(),
+        ))
     }
 }
 
@@ -47,7 +47,9 @@ fn flags() -> Vec<Arg> {
 impl Args for RepairFlags {
     fn augment_args(command: Command) -> Command {
         command.args(flags().into_iter().map(|flag| {
-            let is_shown = PATHS.contains(&flag.get_id().as_str());
+            // `--help` leaves the other flags to that of the repair.
+            let is_shown =
+                PATHS.contains(&flag.get_id().as_str()) || flag.get_id() == "fresh_shares";
             flag.hide(!is_shown).help_heading(
                 "Threshold keys (any other flag of `consigner keys repair` works too)",
             )

@@ -15,8 +15,8 @@ use consigner_raft::VOTERS_MAX;
 /// How many of the files that were not erased a remark names.
 const NAMED_MAX: usize = 10;
 
-const NO_KEYSTORES: &str =
-    "new holders get their shares from your keystores: add --from DIR --password-file FILE";
+pub(crate) const NO_KEYSTORES: &str = "A repair can use your keystores instead, as it must while the hosts \
+    have Consigner 0.5.0: add --from DIR --password-file FILE";
 
 const TOO_FEW_HOSTS: &str =
     "too few hosts answer to rule out another administrator's run. Make SSH work for most of them";
@@ -169,7 +169,7 @@ pub(super) fn describe_refusal(refusal: &Refusal, goal: &Goal) -> String {
             "the keys need a repair, and that needs every host, but node {node} does not answer. \
              Bring it back, or replace it too with `consigner init node --dir {dir} HOST --replaces {node}`"
         ),
-        Refusal::NoKeystores => NO_KEYSTORES.to_owned(),
+        Refusal::NoKeystores(error) => format!("{error}. {NO_KEYSTORES}"),
     }
 }
 
@@ -210,7 +210,9 @@ pub(crate) fn describe_remark(remark: &Remark, goal: &Goal) -> String {
             "not all holders have confirmed their shares, so a repair may be due: {error}. Mend or replace \
              that host, and repeat this with --from DIR --password-file FILE"
         ),
-        Remark::RepairNeedsKeystores => format!("some keys need a repair; {NO_KEYSTORES}"),
+        Remark::RepairNeedsKeystores(error) => {
+            format!("some keys need a repair, but {error}. {NO_KEYSTORES}")
+        }
 
         Remark::NodeMissing { node, may_be_new } => format!(
             "node {node} is not on {}.{} If it has lost its disk, it must not return under \

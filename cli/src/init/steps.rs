@@ -314,7 +314,7 @@ impl Steps<'_> {
     pub fn print_apply_with_repair(&self) {
         print_step(
             "Carry this out. If a host lacks Consigner, add --package FILE.",
-            [self.with_keystores(self.apply_command())],
+            [self.apply_command()],
         );
     }
 
@@ -506,8 +506,9 @@ impl Steps<'_> {
         self.print_update_balancer();
     }
 
+    /// Adds the keystores for a trial, whose restore gathers no shares.
     fn with_keystores(&self, command: String) -> String {
-        if self.plan.has_threshold_keys {
+        if self.plan.has_threshold_keys && self.plan.is_trial() {
             return format!("{command} {KEYSTORE_FLAGS}");
         }
         command
@@ -518,7 +519,7 @@ impl Steps<'_> {
         if self.plan.has_threshold_keys {
             print_step(
                 "Repair the keys, before any other change of members or restart. Only then do exactly these hosts have shares.\n\
-                 Each validator misses about an epoch. Replace every copy of an administrator's folder too.",
+                 Replace every copy of an administrator's folder too.",
                 [self.keys_command("repair")],
             );
         }

@@ -11,6 +11,7 @@ mod moves;
 mod named;
 mod old_holders;
 mod rewrap;
+mod send_shares;
 
 pub(crate) use import::{SupplyArgs, print_report as print_import_report};
 
@@ -54,6 +55,9 @@ enum KeysCommand {
     Delete(delete::DeleteArgs),
     /// Move all keys to another data key, master key or sealer, on the running cluster
     Rewrap(rewrap::RewrapArgs),
+    /// Print this host's shares, encrypted, for a repair without keystores
+    #[command(hide = true)]
+    SendShares(send_shares::SendSharesArgs),
     /// Move validators, with their signing history, from a running Web3Signer into the cluster
     #[cfg(feature = "postgres")]
     TakeOver(Box<moves::TakeOverArgs>),
@@ -80,6 +84,7 @@ pub async fn main(args: KeysArgs) -> CommandResult {
         KeysCommand::Exit(args) => exit::main(&args).await,
         KeysCommand::Delete(args) => delete::main(&args).await,
         KeysCommand::Rewrap(args) => rewrap::main(&args).await,
+        KeysCommand::SendShares(args) => send_shares::main(&args).await,
         #[cfg(feature = "postgres")]
         KeysCommand::TakeOver(args) => moves::take_over(*args).await,
         #[cfg(feature = "postgres")]

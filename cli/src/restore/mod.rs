@@ -149,7 +149,7 @@ pub async fn main(args: RestoreArgs) -> CommandResult {
     }
     // A mistake must show before the old nodes stop.
     args.check_files()?;
-    let repair = args.repair_job(directory.has_threshold_keys())?;
+    let repair = args.repair_job(&directory)?;
     let job = args.job(&directory, goal)?;
     let tools = Tools {
         login: args.login.login()?,
@@ -233,27 +233,28 @@ impl RestoreArgs {
         Ok(())
     }
 
-    fn repair_job(&self, has_shares: bool) -> CommandResult<Option<RepairJob>> {
-        match self
-            .repair
-            .given
-            .iter()
-            .find(|flag| !FOR_ALL_KEYS.contains(&flag.as_str()))
-        {
-            _ if self.go_back => Ok(None),
-            // The restore has stopped the old holders before it repairs.
-            Some(_) if has_shares => Ok(Some(RepairJob {
-                are_old_holders_stopped: true,
-                ..self.repair.job(&self.dir)?
-            })),
-            Some(flag) => Err(usage(format!(
-                "not an option for a cluster with whole keys: --{flag}"
-            ))),
-            None if has_shares => Err(usage(
-                "new holders get their shares from your keystores: add --from DIR --password-file FILE",
-            )),
-            None => Ok(None),
+    fn repair_job(&self, directory: &Directory<'_>) -> CommandResult<Option<RepairJob>> {
+        if self.go_back {
+            return Ok(None);
         }
+        if !directory.has_threshold_keys() {
+            let mut given = self.repair.given.iter();
+            return match given.find(|flag| !FOR_ALL_KEYS.contains(&flag.as_str())) {
+                Some(flag) => Err(usage(format!(
+                    "not an option for a cluster with whole keys: --{flag}"
+                ))),
+                None => Ok(None),
+            };
+        }
+
+        // The restore has stopped the old holders before it repairs.
+        let job = self.repair.job(&self.dir, true)?;
+        if directory.is_trial() && !job.has_keystores() {
+            return Err(usage(
+                "in a trial, new holders get their shares from your keystores: add --from DIR --password-file FILE",
+            ));
+        }
+        Ok(Some(job))
     }
 
     fn read_sources(

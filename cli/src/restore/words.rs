@@ -1,6 +1,6 @@
 //! Words the problems and warnings of `consigner restore`, each with its way out.
 
-use crate::apply::words::describe_remark;
+use crate::apply::words::{NO_KEYSTORES, describe_remark};
 use crate::output::shell_path;
 use consigner_base::error::Error;
 use consigner_directory::restore_record::RECORD_FILE;
@@ -100,6 +100,10 @@ pub(super) fn describe_problem(problem: &Problem, job: &Job) -> String {
         Problem::NoSource => {
             "no host has an old node's data: add --backup FILE --passphrase-file FILE".to_owned()
         }
+        Problem::NoKeystores(error) => format!(
+            "{error}. {NO_KEYSTORES}. Or leave out a faulty host with --ignore-disk, and a key that does \
+             not belong here with --deleted"
+        ),
         Problem::UnusableDisk { host, path, error } => format!(
             "{path} on {host} cannot be used: {error}. To leave it out, add --ignore-disk {host}"
         ),

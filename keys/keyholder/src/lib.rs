@@ -31,6 +31,7 @@ mod settings;
 mod share_records;
 mod slot_file;
 pub mod socket;
+mod stored_shares;
 pub mod testing;
 pub mod tls;
 mod watermarks;
@@ -40,4 +41,5 @@ pub use holder::fuzzing;
 #[cfg(target_os = "linux")]
 pub use server::{Resources, serve};
 pub use settings::Settings;
+pub use stored_shares::StoredShares;
 pub use watermarks::Watermarks;

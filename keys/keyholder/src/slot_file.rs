@@ -250,6 +250,15 @@ impl SlotFile {
     }
 }
 
+/// The intact records in the content of a holder's file. The holder may be writing to it, so a damaged slot is
+/// skipped.
+pub(crate) fn records_of_holder(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+    let slots = bytes.as_chunks::<SLOT_BYTES>().0.iter().enumerate().skip(1);
+    slots
+        .filter(|_| bytes.starts_with(HOLDER_HEADER))
+        .filter_map(|(index, slot)| Some((index, record_in(slot)?)))
+}
+
 pub(crate) fn damage_error(index: usize, is_holder: bool) -> Error {
     let consequence = if is_holder {
         "This host then has no shares until you run `consigner keys repair`"

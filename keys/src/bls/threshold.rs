@@ -1,4 +1,4 @@
-//! Shamir's secret sharing over BLS12-381: splitting a key, and combining signatures.
+//! Shamir's secret sharing over BLS12-381: splitting a key, joining it again, and combining signatures.
 //!
 //! The dealer shares the secret divided by [`scale`]. The Lagrange coefficients times that number
 //! are small integers, so combining takes a few additions.
@@ -6,10 +6,10 @@
 use super::{SecretKey, compress};
 use crate::random::random;
 use blst::{
-    BLST_ERROR, blst_fp2_cneg, blst_fr, blst_fr_add, blst_fr_from_scalar, blst_fr_from_uint64,
-    blst_fr_inverse, blst_fr_mul, blst_p2, blst_p2_add_or_double_affine, blst_p2_affine,
-    blst_p2_affine_is_inf, blst_p2_affine_serialize, blst_p2_deserialize, blst_p2_double,
-    blst_p2_to_affine, blst_scalar, blst_scalar_from_be_bytes, blst_scalar_from_fr,
+    BLST_ERROR, blst_fp2_cneg, blst_fr, blst_fr_add, blst_fr_cneg, blst_fr_from_scalar,
+    blst_fr_from_uint64, blst_fr_inverse, blst_fr_mul, blst_p2, blst_p2_add_or_double_affine,
+    blst_p2_affine, blst_p2_affine_is_inf, blst_p2_affine_serialize, blst_p2_deserialize,
+    blst_p2_double, blst_p2_to_affine, blst_scalar, blst_scalar_from_be_bytes, blst_scalar_from_fr,
 };
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::Signature;
@@ -61,6 +61,27 @@ const fn scale(holders: u8) -> Option<i64> {
     }
 }
 
+/// The Lagrange coefficients of these positions, times [`scale`]. `None` unless they are a threshold of different
+/// positions.
+fn coefficients(holders: u8, positions: &[u8]) -> Option<Vec<i64>> {
+    let scale = scale(holders)?;
+    let is_position = |position: &u8| (1..=holders).contains(position);
+    if positions.len() != threshold(holders.into()) || !positions.iter().all(is_position) {
+        return None;
+    }
+
+    let coefficient = |(index, own): (usize, &u8)| {
+        let mut numerator = scale;
+        let mut denominator = 1;
+        for other in positions[..index].iter().chain(&positions[index + 1..]) {
+            numerator *= i64::from(*other);
+            denominator *= i64::from(*other) - i64::from(*own);
+        }
+        numerator.checked_div(denominator)
+    };
+    positions.iter().enumerate().map(coefficient).collect()
+}
+
 #[derive(Clone, Copy, Default)]
 struct Number(blst_fr);
 
@@ -71,6 +92,14 @@ impl Number {
         let mut number = Self::default();
         // SAFETY: the call reads four limbs, and `number` is live.
         unsafe { blst_fr_from_uint64(&mut number.0, [value, 0, 0, 0].as_ptr()) };
+        number
+    }
+
+    fn signed(value: i64) -> Self {
+        let mut number = Self::small(value.unsigned_abs());
+        let inner = &raw mut number.0;
+        // SAFETY: the number is live and initialised, and blst lets the result be the operand.
+        unsafe { blst_fr_cneg(inner, inner, value < 0) };
         number
     }
 
@@ -141,6 +170,21 @@ pub fn split(secret: &SecretKey, holders: u8) -> Result<Vec<SecretKey>> {
     })
 }
 
+/// The inverse of [`split`], for a threshold of shares, each with its position. Wrong shares give a wrong key, so
+/// the caller must check its public key.
+#[must_use]
+pub fn join(holders: u8, shares: &[(u8, &SecretKey)]) -> Option<SecretKey> {
+    let positions: Vec<_> = shares.iter().map(|(position, _)| *position).collect();
+    let terms = coefficients(holders, &positions)?.into_iter().zip(shares);
+
+    Some(crate::memory::scrubbed(|| {
+        let add = |sum: Number, (coefficient, (_, share)): (i64, &(u8, &SecretKey))| {
+            Number::of(&share.0).mul_add(&Number::signed(coefficient), &sum)
+        };
+        terms.fold(Number::default(), add).into_secret()
+    }))
+}
+
 /// A point of the curve, which has yet to be verified.
 #[derive(Clone, Copy)]
 pub struct Combined(pub(super) blst_p2_affine);
@@ -150,21 +194,11 @@ impl Combined {
     /// make any signature.
     #[must_use]
     pub fn of(holders: u8, partials: &[(u8, &PartialSignature)]) -> Option<Self> {
-        let scale = scale(holders)?;
-        let is_position = |(position, _): &(u8, _)| (1..=holders).contains(position);
-        if partials.len() != threshold(holders.into()) || !partials.iter().all(is_position) {
-            return None;
-        }
-
+        let positions: Vec<_> = partials.iter().map(|(position, _)| *position).collect();
         let mut terms = Vec::with_capacity(partials.len());
-        for (index, (own, partial)) in partials.iter().enumerate() {
-            let mut numerator = scale;
-            let mut denominator = 1;
-            for (other, _) in partials[..index].iter().chain(&partials[index + 1..]) {
-                numerator *= i64::from(*other);
-                denominator *= i64::from(*other) - i64::from(*own);
-            }
-            let coefficient = numerator.checked_div(denominator)?;
+        for (coefficient, (_, partial)) in
+            coefficients(holders, &positions)?.into_iter().zip(partials)
+        {
             terms.push((coefficient.unsigned_abs(), partial.point(coefficient < 0)?));
         }
 

@@ -6,7 +6,7 @@ mod tally;
 #[cfg(test)]
 mod tests;
 
-pub use crate::bls::threshold::{Combined, PartialSignature, split};
+pub use crate::bls::threshold::{Combined, PartialSignature, join, split};
 pub use shares::Share;
 // Not in a list, where clippy would miss the ban of its `sign` within this crate.
 pub use shares::ShareSigner;

@@ -18,6 +18,8 @@ pub const NODE_SETTINGS: &str = "consigner.yaml";
 pub const BALANCER_SETTINGS: &str = "haproxy.cfg";
 pub const MASTER_KEY: &str = "sealing.key";
 pub const BACKUP_PASSPHRASE: &str = "backup.pass";
+/// The encrypted keys of the batch that a repair without keystores is at, or was interrupted in.
+pub const REPAIR_BATCH: &str = "repair-batch";
 
 pub const NODE_FOLDER: &str = "/etc/consigner";
 /// The folder in which the operator puts the master key for a keyholder that has its own systemd unit.

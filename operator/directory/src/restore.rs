@@ -7,7 +7,7 @@ use crate::batch::{self, Batch};
 use crate::certificates::{Issuers, enroll, random_hex};
 use crate::create::check_empty;
 use crate::extend::extend_allowlist;
-use crate::goal::{BACKUP_PASSPHRASE, NO_MEMBER};
+use crate::goal::{BACKUP_PASSPHRASE, NO_MEMBER, REPAIR_BATCH};
 use crate::host::Host;
 use crate::plan::{FormerCluster, Node, Plan};
 use crate::principal::Principal;
@@ -242,7 +242,8 @@ fn is_inside(path: &Path, dir: &Path) -> Result<bool> {
 /// The files to copy to the new directory because they cannot be regenerated. Data directories and
 /// join tokens belong to the old cluster and are not copied.
 fn files_to_copy(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
-    let mut files = BTreeSet::from([shared::SETTINGS_FILE, BACKUP_PASSPHRASE].map(str::to_owned));
+    let mut files =
+        BTreeSet::from([shared::SETTINGS_FILE, BACKUP_PASSPHRASE, REPAIR_BATCH].map(str::to_owned));
     files.extend(plan.common_files().into_iter().map(str::to_owned));
     files.extend(Principal::all(plan).iter().flat_map(Principal::files));
     files.extend(shared::list_files(source.dir())?);

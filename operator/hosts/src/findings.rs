@@ -83,7 +83,8 @@ pub enum Refusal {
     },
     /// A repair needs every holder, and this one does not answer.
     SilentHolder(u64),
-    NoKeystores,
+    /// New holders are due, and for this reason the hosts' shares do not make the keys.
+    NoKeystores(Error),
 }
 
 /// What shows that a machine has seen a newer copy of the directory.
@@ -133,7 +134,8 @@ pub enum Remark {
     Unhealthy(String),
     /// What a node says of a beacon node that it cannot use.
     BeaconProblem(String),
-    RepairNeedsKeystores,
+    /// A repair is due, and for this reason the hosts' shares do not make the keys.
+    RepairNeedsKeystores(Error),
     /// For this reason it is not known that every holder has its shares.
     SharesUnconfirmed(Error),
 

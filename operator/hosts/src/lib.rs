@@ -19,9 +19,11 @@ pub mod options;
 pub mod package;
 pub mod plan;
 pub mod remote;
+mod repair;
 mod run;
 pub mod survey;
 mod tools;
 
+pub use repair::SharePlace;
 pub use run::{Operator, Outcome, Stop, run};
 pub use tools::{RepairJob, StepConsole, StepResult, Tools, await_health};

@@ -1,6 +1,7 @@
 //! The options of one run of `apply`, as the command line has set them.
 
 use crate::package::Package;
+use consigner_base::error::Error;
 use std::collections::BTreeSet;
 
 /// The flags of one run.
@@ -30,13 +31,14 @@ pub enum Scope {
     Joins,
 }
 
-/// When a run repairs threshold keys. A repair deals new shares, and so needs the keystores.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+/// When a run repairs threshold keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Repair {
     #[default]
-    NoKeystores,
     IfNeeded,
     Always,
+    /// The operator has given no keystores, and for this reason the hosts' shares do not make the keys.
+    Impossible(Error),
 }
 
 impl Scope {

@@ -8,14 +8,17 @@ use crate::findings::{Refusal, Remark};
 use crate::options::{Options, Repair, Scope};
 use crate::plan::{self, Action, Plan, Step};
 use crate::remote::Lock;
+use crate::repair::SharePlace;
 use crate::survey::{SETTLE_TIME, survey};
-use crate::tools::{Tools, await_health, check_shares};
+use crate::tools::{Tools, await_health, check_shares, connect};
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Error};
+use consigner_client::cross_check::View;
 use consigner_directory::batch::write_error_context;
 use consigner_directory::formation::{self, Formation};
-use consigner_directory::goal::{Goal, NO_MEMBER, Service};
+use consigner_directory::goal::{Goal, NO_MEMBER, REPAIR_BATCH, Service};
 use consigner_operator_cluster::health::is_healthy;
+use consigner_safety::hosts::Occupant;
 use consigner_wire::Overview;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -68,10 +71,14 @@ impl From<Refusal> for Stop {
 pub async fn run(
     tools: &Tools,
     goal: Goal,
-    options: Options,
+    mut options: Options,
     is_dry: bool,
     operator: &mut impl Operator,
 ) -> Outcome {
+    // Only a repair that succeeds erases the batch of an interrupted one.
+    if goal.dir.join(REPAIR_BATCH).exists() {
+        options.repair = Repair::Always;
+    }
     let mut run = Run {
         tools,
         goal,
@@ -192,6 +199,10 @@ impl Run<'_> {
 
     /// Takes the steps of the plan. Returns early if a machine drops out, so that the rest is planned without it.
     async fn act(&mut self, facts: &Facts, operator: &mut impl Operator) -> Result<(), Stop> {
+        if let Err(error) = self.gather_keys(facts).await {
+            self.options.repair = Repair::Impossible(error);
+            return Ok(());
+        }
         self.goal.revisions.write(&self.goal.revision_folders)?;
 
         while let Some(step) = self.outcome.rest.steps.first().cloned() {
@@ -209,6 +220,10 @@ impl Run<'_> {
                 notes: &mut self.notes,
             };
             if let Err(error) = actor.take(&step).await {
+                if step.action == Action::Repair && self.may_leave_repair() {
+                    self.options.repair = Repair::Impossible(error);
+                    return Ok(());
+                }
                 let Some(service) = step.dispensable_service() else {
                     return Err(Stop::StepFailed(Box::new(step), error));
                 };
@@ -228,6 +243,47 @@ impl Run<'_> {
             tokio::time::sleep(RELOAD_TIME).await;
         }
         Ok(())
+    }
+
+    /// Gathers the keys if the plan has a repair without keystores. That comes before all steps, so that a wrong or
+    /// missing share changes nothing. A host that leaves is not asked, because it may leave for being faulty.
+    async fn gather_keys(&self, facts: &Facts) -> Result<(), Error> {
+        let Self { tools, goal, .. } = self;
+        let mut steps = self.outcome.rest.steps.iter();
+        if !tools.must_gather() || !steps.any(|step| step.action == Action::Repair) {
+            return Ok(());
+        }
+
+        let is_installed = |id: &u64| {
+            let found = facts.services[&Service::Node(*id)].as_ref();
+            found.is_ok_and(|found| found.occupant(&goal.cluster, *id) == Occupant::Node(*id))
+        };
+        let staying = goal.nodes.iter().map(|node| node.id).filter(is_installed);
+        let places: Vec<_> = staying
+            .map(|id| SharePlace {
+                host: goal.host_of(id).to_owned(),
+                folder: None,
+                is_distrusted: false,
+            })
+            .collect();
+
+        let view = View::fetch(&connect(goal)?, &[]).await?;
+        let listed = view.select(|key| key.custody().is_logged());
+        tools
+            .gather(goal, &places, &listed, &view.repairable())
+            .await
+    }
+
+    /// Whether the run goes on after a failed repair, which it then reports. One host can make every repair fail,
+    /// and must not hold up a restart or an upgrade that way.
+    fn may_leave_repair(&self) -> bool {
+        let changes_holders = |step: &Step| {
+            matches!(
+                step.action,
+                Action::Promote(_) | Action::Replace { .. } | Action::Remove(_)
+            )
+        };
+        self.tools.must_gather() && !self.outcome.done.iter().any(changes_holders)
     }
 
     fn has_lost_a_lock(&mut self) -> bool {

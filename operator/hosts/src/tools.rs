@@ -1,6 +1,6 @@
 //! The connections that a run uses, and the jobs that it runs on the directory's cluster.
 //!
-//! These are the jobs behind `consigner cluster` and `consigner keys repair`, with all their checks. Each
+//! These are the jobs behind `consigner cluster`, with all their checks. Each
 //! gets a new client, because a client remembers the cluster and the holders that it has met, and an
 //! earlier step may have replaced them.
 
@@ -21,10 +21,11 @@ use consigner_operator_cluster::health::{Status, poll_until_healthy};
 use consigner_operator_cluster::members::{self, Change, Terms};
 use consigner_operator_cluster::policy::FirstPolicy;
 use consigner_operator_cluster::resume::{ResumeRequest, Resumption, resume};
-use consigner_operator_keys::import::{ImportReport, ImportRequest, Scope, import};
-use consigner_operator_keys::interrupt;
+use consigner_operator_keys::gather::Gathered;
+use consigner_operator_keys::import::{ImportReport, ImportRequest};
 use consigner_safety::threshold::view::KeyView;
 use consigner_wire::{MembershipChange, NewJoinToken, NewMember, ReplaceMember};
+use std::cell::RefCell;
 use std::path::Path;
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -42,7 +43,7 @@ pub struct Tools {
     /// The client with which surveys ask the cluster. Each job makes its own.
     pub client: ClusterClient,
     pub console: Box<dyn StepConsole>,
-    /// The repair of threshold keys, or `None` if the operator has given no keystores.
+    /// The repair of threshold keys, or `None` if the keys are whole.
     pub repair: Option<RepairJob>,
     /// How long a node may take to serve.
     pub wait: Duration,
@@ -50,9 +51,26 @@ pub struct Tools {
 
 /// The repair of threshold keys that follows a change of hosts.
 pub struct RepairJob {
-    pub request: ImportRequest,
+    /// Its sources are empty if the operator has given no keystores.
+    pub(crate) request: ImportRequest,
     /// Whether the operator has confirmed that every holder that is no longer listed has been stopped.
-    pub are_old_holders_stopped: bool,
+    pub(crate) are_old_holders_stopped: bool,
+    /// The keys from the hosts' shares, between their gathering and the repair.
+    pub(crate) gathered: RefCell<Option<Gathered>>,
+}
+
+impl RepairJob {
+    pub const fn new(request: ImportRequest, are_old_holders_stopped: bool) -> Self {
+        Self {
+            request,
+            are_old_holders_stopped,
+            gathered: RefCell::new(None),
+        }
+    }
+
+    pub fn has_keystores(&self) -> bool {
+        !self.request.supply.sources.is_empty()
+    }
 }
 
 /// Shows what the job of a step says, and asks its questions.
@@ -201,32 +219,6 @@ impl Tools {
         Ok(())
     }
 
-    /// Repairs the threshold keys within `scope`. Fails unless every key that needed shares has got them.
-    pub async fn repair(&self, goal: &Goal, scope: Scope) -> Result<()> {
-        let repair = self
-            .repair
-            .as_ref()
-            .context("add --from DIR --password-file FILE")?;
-        let client = connect(goal)?.with_old_holders_stopped(repair.are_old_holders_stopped);
-        let request = ImportRequest {
-            scope,
-            ..repair.request.clone()
-        };
-        let report = import(&client, &request, &*self.console).await;
-        // The repair defers signals until a batch is done. Undo that, so that the later steps can be interrupted.
-        let was_signalled = interrupt::stop_deferring()?;
-
-        let report = report.map_err(failure_of("keys repair"))?;
-        self.console.show(StepResult::Repaired(&report));
-        if report.is_empty() || !report.is_complete() {
-            bail!("`consigner keys repair` has failed for the reason above");
-        }
-        if was_signalled {
-            bail!("the keys are repaired, but a signal has asked to stop");
-        }
-        Ok(())
-    }
-
     /// Resumes the cluster. Fails if a doubt remains, or a key stays blocked.
     pub async fn resume(&self, goal: &Goal, request: &ResumeRequest) -> Result<()> {
         let resumption = resume(&connect(goal)?, request, &|notice| {
@@ -266,12 +258,12 @@ pub(crate) async fn check_shares(goal: &Goal, wait: Duration) -> Result<()> {
     Ok(())
 }
 
-fn connect(goal: &Goal) -> Result<ClusterClient> {
+pub(crate) fn connect(goal: &Goal) -> Result<ClusterClient> {
     admin_client(&goal.dir).map_err(JobError::into_error)
 }
 
 /// Adds the name of the command that does the same job, because the operator may want to run it alone.
-fn failure_of(command: &'static str) -> impl FnOnce(JobError) -> Error {
+pub(crate) fn failure_of(command: &'static str) -> impl FnOnce(JobError) -> Error {
     move |error| {
         Error::new(format!(
             "{error}\n`consigner {command}` has failed for the reason above"

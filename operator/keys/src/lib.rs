@@ -6,6 +6,7 @@
 
 mod console;
 pub mod delete;
+pub mod gather;
 pub mod history;
 pub mod import;
 pub mod interrupt;

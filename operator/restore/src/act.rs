@@ -220,6 +220,42 @@ impl<S: Site> Restorer<'_, S> {
         Ok(())
     }
 
+    /// Gathers the keys from the old holders' shares, if the plan has a repair without keystores.
+    ///
+    /// Before the first node is restored, every key of the plan must be there, so that a missing share changes
+    /// nothing. Later the repair names such a key, and nothing may delay the stop of an old node.
+    pub async fn gather_keys(&self, plan: &Plan<'_>, facts: &Facts) -> Result<(), Error> {
+        let Self { tools, job, .. } = *self;
+        let has_step = |action| plan.steps.iter().any(|step| step.action == action);
+        if !tools.must_gather() || !has_step(Action::Repair) {
+            return Ok(());
+        }
+
+        let places = facts.share_places(job);
+        match &plan.keys_to_deal {
+            Some(keys) => tools.gather(&job.goal, &places, keys, keys).await,
+            None if has_step(Action::SetAside) => Ok(()),
+            None => {
+                let keys = self.keys_to_deal(plan).await?;
+                tools
+                    .gather(&job.goal, &places, &keys, &BTreeSet::new())
+                    .await
+            }
+        }
+    }
+
+    /// The keys that may get shares, once the first node is restored.
+    async fn keys_to_deal(&self, plan: &Plan<'_>) -> Result<BTreeSet<PublicKey>, Error> {
+        // The record is read again, because this very run may have restored that node.
+        let planned = match Record::read(&self.job.goal.dir)?.planned_keys {
+            Some(keys) => keys,
+            None => View::fetch(&self.client(), &[])
+                .await?
+                .select(KeyView::may_sign_here),
+        };
+        Ok(&planned - &plan.deleted)
+    }
+
     async fn repair(&mut self, plan: &Plan<'_>) -> Result<()> {
         let Self { tools, job, .. } = *self;
         for file in &job.histories {
@@ -228,12 +264,7 @@ impl<S: Site> Restorer<'_, S> {
                 .certain()?;
         }
 
-        // The record is read again, because this very run may have restored the first node.
-        let planned = match Record::read(&job.goal.dir)?.planned_keys {
-            Some(keys) => keys,
-            None => View::fetch(&self.client(), &[]).await?.repairable(),
-        };
-        let scope = import::Scope::Restored(&planned - &plan.deleted);
+        let scope = import::Scope::Restored(self.keys_to_deal(plan).await?);
         tools.repair(&job.goal, scope).await?;
 
         // Resume again, because the first resume may have missed a holder, and a resume's floor lasts longer

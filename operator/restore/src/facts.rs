@@ -3,6 +3,7 @@
 use crate::job::Job;
 use consigner_base::error::Result;
 use consigner_base::host;
+use consigner_hosts::SharePlace;
 use consigner_raft::restore::Source;
 use consigner_rules::PublicKey;
 use consigner_rules::primitives::{ClusterId, UNKNOWN_NODE};
@@ -223,6 +224,38 @@ impl Facts {
         disks
             .filter_map(Disk::source)
             .chain(job.backup.iter().map(|backup| &backup.source))
+    }
+
+    /// The nodes whose keyholders may have shares of the cluster's keys, on the hosts that may be asked for them.
+    ///
+    /// Once the first node is restored, no further host can be ignored. So a wrong share must then not keep the
+    /// cluster down.
+    pub fn share_places(&self, job: &Job) -> Vec<SharePlace> {
+        let mut clusters = job.replaced();
+        clusters.insert(job.cluster);
+        let is_related = |folder: &Folder| {
+            folder
+                .node
+                .is_some_and(|node| clusters.contains(&node.cluster))
+        };
+
+        let mut places = Vec::new();
+        for (name, host) in self
+            .reached()
+            .filter(|(name, _)| job.keeps_keyholder_file(name))
+        {
+            let installed = is_related(&host.installed).then_some(None);
+            let set_aside = host.set_aside.iter().filter(|folder| is_related(folder));
+            let folders = installed
+                .into_iter()
+                .chain(set_aside.map(|folder| Some(folder.path.clone())));
+            places.extend(folders.map(|folder| SharePlace {
+                host: name.clone(),
+                folder,
+                is_distrusted: self.has_started || !job.reads_disk_of(name),
+            }));
+        }
+        places
     }
 
     pub fn hosts_with_sources(&self) -> BTreeSet<String> {

@@ -37,7 +37,7 @@ pub struct Plan<'a> {
     pub content: Option<Combined>,
     /// The keys that the new cluster must not have.
     pub deleted: BTreeSet<PublicKey>,
-    /// With threshold keys, the keys of `content`. They are the only ones that may get shares.
+    /// The threshold keys of `content`. They are the only ones that may get shares.
     pub(crate) keys_to_deal: Option<BTreeSet<PublicKey>>,
     /// The keys that sign again if the restore is taken back.
     pub keys_signing_again: BTreeSet<PublicKey>,
@@ -331,7 +331,8 @@ impl<'a> Planner<'a> {
             &self.plan.deleted.clone().into_iter().collect::<Vec<_>>(),
         );
         let keys = content.state.keys().map(|key| key.public_key);
-        self.plan.keys_to_deal = job.has_shares.then(|| keys.collect());
+        let shared = keys.filter(|key| content.state.holds_shared(key));
+        self.plan.keys_to_deal = job.has_shares.then(|| shared.collect());
         self.plan.content = Some(content);
 
         let id = job.first().id;

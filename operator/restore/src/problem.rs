@@ -69,6 +69,8 @@ pub enum Problem {
 
     // The sources.
     NoSource,
+    /// The operator has given no keystores, and for this reason the hosts' shares do not make the keys.
+    NoKeystores(Error),
     UnusableDisk {
         host: String,
         path: String,

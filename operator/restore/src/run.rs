@@ -194,7 +194,14 @@ impl<'a, S: Site> Run<'a, S> {
             if !is_approved && !operator.approves(&plan).await {
                 return Err(Stop::NotApproved);
             }
+            if !is_approved {
+                tools.forget_gathered();
+            }
             approved = Some(Approval::of(&plan));
+            self.restorer
+                .gather_keys(&plan, &facts)
+                .await
+                .map_err(|error| self.refusal(vec![Problem::NoKeystores(error)]))?;
             job.goal.revisions.write(&job.goal.revision_folders)?;
 
             // Act only up to the last step that stops a node, and then survey again, because a disk is final

@@ -250,13 +250,22 @@ Exit codes: 0 every holder has a share of every key, 1 nothing was done, 2 usage
 are missing.";
 
 impl SourceArgs {
-    /// The sources that the flags name.
+    /// The sources that the flags name. Fails if there are none.
     pub(super) fn config(&self) -> Result<SourceConfig, String> {
+        let config = self.any_sources()?;
+        if config.is_empty() {
+            let flags = "--from, --web3signer-config, --aws-secrets, --azure-vault, --gcp-secrets or --vault-kv";
+            return Err(format!("no key source specified: use {flags}"));
+        }
+        Ok(config)
+    }
+
+    fn any_sources(&self) -> Result<SourceConfig, String> {
         let keystores = self.from.clone().map(|keystores| DirectorySource {
             keystores,
             passwords: self.password_source(),
         });
-        let config = SourceConfig {
+        Ok(SourceConfig {
             key_config: self.web3signer_config.clone(),
             keystores,
             aws_secrets: self.aws.config()?,
@@ -266,13 +275,7 @@ impl SourceArgs {
             poll_interval: Duration::MAX,
             allow_loose_permissions: false,
             awaits_history: false,
-        };
-
-        if config.is_empty() {
-            let flags = "--from, --web3signer-config, --aws-secrets, --azure-vault, --gcp-secrets or --vault-kv";
-            return Err(format!("no key source specified: use {flags}"));
-        }
-        Ok(config)
+        })
     }
 
     /// Where the keys come from, and who may receive them.
@@ -282,8 +285,18 @@ impl SourceArgs {
         beacon: &BeaconArgs,
         justified: JustifiedArgs,
     ) -> CommandResult<Supply> {
+        self.config().map_err(usage)?;
+        self.supply_from_any_sources(trust, beacon, justified)
+    }
+
+    pub(super) fn supply_from_any_sources(
+        &self,
+        trust: Trust,
+        beacon: &BeaconArgs,
+        justified: JustifiedArgs,
+    ) -> CommandResult<Supply> {
         Ok(Supply {
-            sources: self.config().map_err(usage)?,
+            sources: self.any_sources().map_err(usage)?,
             pool: self.pool(),
             trust,
             beacon_urls: beacon.beacon_url.clone(),

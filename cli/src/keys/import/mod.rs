@@ -54,9 +54,20 @@ impl SupplyArgs {
     ) -> CommandResult<ImportRequest> {
         // A missing source is reported before anything about the cluster.
         self.source.config().map_err(usage)?;
+        self.request_with_any_sources(scope, access)
+    }
+
+    /// Like [`Self::request`], but the flags need name no source.
+    pub(crate) fn request_with_any_sources(
+        &self,
+        scope: Scope,
+        access: &AccessArgs,
+    ) -> CommandResult<ImportRequest> {
         let trust = self.enclave.trust(access)?;
         Ok(ImportRequest {
-            supply: self.source.supply(trust, &self.beacon, self.justified)?,
+            supply: self
+                .source
+                .supply_from_any_sources(trust, &self.beacon, self.justified)?,
             scope,
             fresh_shares: self.fresh_shares,
             histories: None,

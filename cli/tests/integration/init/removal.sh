@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Runs in machines.sh, and secrets.rs sets the function sign.
 
-apply() { consigner apply --dir=cluster --yes --package consigner_*.deb --from validator_keys --password-file password.txt; }
+apply() { consigner apply --dir=cluster --yes --package consigner_*.deb "$@"; }
 
 # secrets FOLDER
 secrets() {
@@ -14,6 +14,7 @@ consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2
     --client validator=10.0.0.8 --fee-recipient any --no-doppelganger-protection
 apply
 consigner keys import --dir cluster --from validator_keys --password-file password.txt
+mv validator_keys safe
 
 # A host gets a new node. The former one's secrets go, and the host's own stay.
 test -s machines/10.0.0.2/lib/consigner/keyholder-watermarks

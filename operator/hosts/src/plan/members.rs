@@ -159,8 +159,8 @@ impl Planner<'_> {
         if !self.changes_members() {
             return;
         }
-        let lacks_repair =
-            self.facts.cluster.needs_repair && !self.has_step(|action| *action == Action::Repair);
+        let is_due = self.facts.cluster.needs_repair || self.options.repair != Repair::IfNeeded;
+        let lacks_repair = is_due && !self.has_step(|action| *action == Action::Repair);
 
         for (id, host) in self.former_nodes() {
             let shortfall = self.capacity.may_stop(&[]).err();
@@ -196,16 +196,16 @@ impl Planner<'_> {
         let has_new_holders =
             !cluster.capacity.splits.is_empty() && self.capacity.voters != cluster.capacity.voters;
         let is_due =
-            has_new_holders || cluster.needs_repair || self.options.repair == Repair::Always;
+            has_new_holders || cluster.needs_repair || self.options.repair != Repair::IfNeeded;
         if !self.changes_members() || !is_due {
             return Ok(());
         }
 
-        if self.options.repair == Repair::NoKeystores {
+        if let Repair::Impossible(error) = self.options.repair.clone() {
             if has_new_holders {
-                return Err(Refusal::NoKeystores);
+                return Err(Refusal::NoKeystores(error));
             }
-            self.plan.left.push(Remark::RepairNeedsKeystores);
+            self.plan.left.push(Remark::RepairNeedsKeystores(error));
             return Ok(());
         }
 

@@ -42,9 +42,6 @@ pub struct Plan {
 /// Marks the refusal of a change of members as one that still allows handing out files, because such a change
 /// must not hold up a revocation.
 fn as_waiting_change(refusal: Refusal) -> Refusal {
-    if refusal == Refusal::NoKeystores {
-        return refusal;
-    }
     Refusal::ChangeMustWait(Box::new(refusal))
 }
 

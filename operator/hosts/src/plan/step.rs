@@ -185,8 +185,8 @@ impl Step {
             Action::Seal(_, files) => ("seal", format!("leave no plain master key in {}", files.join(", "))),
             Action::Repair => (
                 "repair",
-                "repair the keys; each that gets new shares misses about an epoch. Any other signer \
-                 of these keys must have been stopped for two epochs"
+                "repair the keys: give all hosts new shares. Any other signer of these keys must have been \
+                 stopped for two epochs"
                     .to_owned(),
             ),
             Action::StartSidecar { service, is_running: false } => ("start", format!("start {service}")),

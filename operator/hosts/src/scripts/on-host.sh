@@ -7,6 +7,7 @@ umask 077
 data=$1 old_files=$2 old=$2/latest task=$3
 shift 3
 config=/etc/consigner/consigner.yaml
+batch_keys=/var/lib/consigner-batch-keys
 
 # text NAME: reports its input.
 text() {
@@ -27,7 +28,7 @@ survey() {
     echo fact end
 }
 
-# send_disk DIR: the keyholder's files stay behind, because no machine may have two hosts' shares.
+# send_disk DIR: the keyholder's files stay behind, because no host may have another's shares.
 send_disk() {
     cd "$1"
     printf '\nfiles follow\n'
@@ -138,6 +139,22 @@ set_aside() {
     [ -d "$data" ] || install -d -m 0700 -o consigner -g consigner "$data"
 }
 
+# with_master_key CONFIG COMMAND...: runs the command with this host's access to the master key.
+with_master_key() {
+    settings=$1
+    shift
+    hidden_key=/etc/consigner-keyholder/sealing.key
+    if [ -e $hidden_key ] && ! grep -q key-file "$settings"; then
+        set -- env CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=$hidden_key "$@"
+    fi
+    # Only systemd can read this file.
+    if [ -e /etc/consigner/environment ]; then
+        set -- systemd-run --quiet --wait --collect --pipe --same-dir \
+            --property EnvironmentFile=/etc/consigner/environment "$@"
+    fi
+    "$@"
+}
+
 # restore WORK SECRETS CONFIG: reads the further flags, one on each line. The master keys are in SECRETS.
 restore() {
     work=$1 secrets=$2 new_config=$3
@@ -147,20 +164,17 @@ restore() {
     IFS='
 '
     # shellcheck disable=SC2046
-    set -- env CREDENTIALS_DIRECTORY="$secrets" consigner cluster restore --config "$new_config" $(cat)
-
-    hidden_key=/etc/consigner-keyholder/sealing.key
-    if [ -e $hidden_key ] && ! grep -q key-file "$new_config"; then
-        set -- env CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=$hidden_key "$@"
-    fi
-    # Only systemd can read this file.
-    if [ -e /etc/consigner/environment ]; then
-        set -- systemd-run --quiet --wait --collect --pipe --same-dir \
-            --property EnvironmentFile=/etc/consigner/environment "$@"
-    fi
-
-    "$@"
+    with_master_key "$new_config" \
+        env CREDENTIALS_DIRECTORY="$secrets" consigner cluster restore --config "$new_config" $(cat)
     chown -R consigner:consigner "$data/"
+}
+
+# send_shares [FOLDER]: reads the key to which they are encrypted. FOLDER has a node that was set aside.
+send_shares() {
+    read -r recipient
+    if [ $# = 1 ]; then config=$1/config/consigner.yaml data=$1/data; fi
+    with_master_key "$config" consigner keys send-shares --config "$config" --to "$recipient" \
+        "$data/keyholder-watermarks" /var/lib/consigner-keyholder/watermarks
 }
 
 # This file knows what was signed and deleted since the backup.
@@ -183,6 +197,10 @@ date-old-files) date_old_files ;;
 forget-watermarks) move_out /var/lib/consigner-keyholder keyholder ;;
 keep-watermarks) keep_watermarks ;;
 restore) restore "$@" ;;
+send-shares) send_shares "$@" ;;
+keep-batch-key) { echo && cat; } >>$batch_keys && sync $batch_keys /var/lib ;;
+send-batch-keys) echo && cat $batch_keys ;;
+erase-batch-keys) if [ -e $batch_keys ]; then shred -n 1 -u $batch_keys; fi ;;
 put-back) put_back "$@" ;;
 unmark) rm -f "$1/successor" "$1/was-disabled" ;;
 *) exit 2 ;;

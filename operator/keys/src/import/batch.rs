@@ -6,6 +6,7 @@
 use super::history::History;
 use super::importer::Importer;
 use crate::console::KeyOutcome;
+use crate::gather::BatchFile;
 use consigner_base::error::Result;
 use consigner_keys::SecretKey;
 use consigner_rules::PublicKey;
@@ -39,6 +40,8 @@ pub(super) struct Sender<'a> {
     pub(super) history: Option<&'a History>,
     /// The keys to import although the cluster has deleted them, or their history proves two signers.
     pub(super) accept: &'a [PublicKey],
+    /// Where a batch is kept while it has no shares, if the keys have no keystores.
+    pub(super) batch_file: Option<&'a BatchFile>,
 }
 
 impl Sender<'_> {
@@ -58,6 +61,9 @@ impl Sender<'_> {
                     .await
                     .map_err(|error| abort_reason.get_or_init(|| error.to_string())),
             };
+            if let (Some(file), Ok(statuses)) = (self.batch_file, &result) {
+                release_dealt(file, &batch, statuses, abort_reason);
+            }
             let batch = batch.into_iter();
             match result {
                 Ok(statuses) => outcomes.extend(
@@ -117,6 +123,9 @@ impl Sender<'_> {
         }
 
         let secrets: Vec<&SecretKey> = batch.iter().map(|opened| &opened.secret).collect();
+        if let Some(file) = self.batch_file {
+            file.keep(&secrets)?;
+        }
         let interchange = self.history.map(|history| history.interchange_for(&keys));
         let accept: Vec<_> = self
             .accept
@@ -128,6 +137,23 @@ impl Sender<'_> {
             .importer
             .send(&secrets, interchange.as_deref(), &accept)
             .await?)
+    }
+}
+
+/// Takes the keys that every holder has accepted out of the file. If one has failed, the repair stops, because a
+/// faulty host could otherwise leave all keys without shares.
+fn release_dealt(
+    file: &BatchFile,
+    batch: &[OpenedKey],
+    statuses: &[KeyStatus],
+    abort_reason: &OnceLock<String>,
+) {
+    for (key, result) in batch.iter().zip(statuses) {
+        if result.status == "imported" {
+            file.release(&key.public_key);
+        } else {
+            abort_reason.get_or_init(|| "a key of an earlier batch has failed".to_owned());
+        }
     }
 }
 

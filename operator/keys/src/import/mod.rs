@@ -5,7 +5,7 @@
 //! gather -> select -> ask the chain and the operator -> decrypt -> batches
 //! ```
 //! Running a command again resumes it, because keys that need nothing are not decrypted again. No
-//! secret is written to disk.
+//! secret is written to disk, except for the encrypted [`BatchFile`] of gathered keys.
 
 mod batch;
 mod history;
@@ -23,6 +23,7 @@ pub use selection::Scope;
 pub(crate) use {batch::OpenedKey, opening::decrypt_next};
 
 use crate::console::{Console, Event, KeyOutcome, Question};
+use crate::gather::{BatchFile, Gathered};
 use crate::trust::Trust;
 use crate::{interrupt, rewrap};
 use batch::{DeletedKeys, Sender};
@@ -31,8 +32,8 @@ use consigner_client::cross_check::View;
 use consigner_client::job::{JobResult, usage};
 use consigner_client::keys::{self, ImportTerms};
 use consigner_client::{CallError, ClusterClient};
-use consigner_keys::DecryptPool;
 use consigner_keys::source::{Leftover, LeftoverKind, LoosePermissions};
+use consigner_keys::{Candidate, DecryptPool, Material};
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
 use consigner_operator_cluster::beacons::{Beacons, Justification};
@@ -92,6 +93,30 @@ pub async fn import(
     request: &ImportRequest,
     console: &dyn Console,
 ) -> JobResult<ImportReport> {
+    import_from(client, request, Vec::new(), None, console).await
+}
+
+/// Like [`import`], with the keys that the hosts' shares have made as one more source.
+pub async fn import_gathered(
+    client: &ClusterClient,
+    request: &ImportRequest,
+    gathered: Gathered,
+    console: &dyn Console,
+) -> JobResult<ImportReport> {
+    let secrets = gathered.secrets.into_iter();
+    let candidates = secrets
+        .map(|(key, secret)| Candidate::new("the hosts' shares", Some(key), Material::Raw(secret)));
+    let batch_file = Some(&gathered.batch_file);
+    import_from(client, request, candidates.collect(), batch_file, console).await
+}
+
+async fn import_from(
+    client: &ClusterClient,
+    request: &ImportRequest,
+    further_keys: Vec<Candidate>,
+    batch_file: Option<&BatchFile>,
+    console: &dyn Console,
+) -> JobResult<ImportReport> {
     let ImportRequest { supply, scope, .. } = request;
     let history = request
         .histories
@@ -110,7 +135,8 @@ pub async fn import(
         ));
     }
     let mut importer = connect(request, client, console).await?;
-    let gathered = source::gather(&supply.sources, LoosePermissions::Warn).await;
+    let mut gathered = source::gather(&supply.sources, LoosePermissions::Warn).await;
+    gathered.candidates.extend(further_keys);
     let offered: Vec<_> = gathered
         .candidates
         .iter()
@@ -147,6 +173,7 @@ pub async fn import(
     let selection = Arc::new(Selection::new(&view, scope.clone(), request.fresh_shares));
     importer.splits_whole_keys = selection.is_split();
     importer.repairable.extend(&selection.to_split);
+    let to_announce = keys_to_announce(&selection, &gathered.candidates, batch_file)?;
     let mut opening = KeyOpener::new(
         gathered.candidates,
         supply.pool.clone(),
@@ -163,6 +190,7 @@ pub async fn import(
         importer: &importer,
         history,
         accept: &request.accept,
+        batch_file,
     };
     let to_send: Vec<_> = opening.named.keys().copied().collect();
     let pausing = selection.pausing_count();
@@ -172,7 +200,7 @@ pub async fn import(
     }
     selection.confirm(&to_send, console)?;
     opening.refused = ask_about_deleted_keys(&sender, &to_send, console).await?;
-    prepare_holders(&view, &selection)
+    prepare_holders(&view, &to_announce)
         .await
         .context(NOTHING_SENT)?;
 
@@ -286,14 +314,38 @@ async fn ask_about_deleted_keys(
     Ok(refused)
 }
 
+/// The unconfirmed keys of a repair. To announce a key is to stop it, which erases any share that a holder still
+/// has. So without keystores, these are only the keys that have been put into the batch file here.
+fn keys_to_announce(
+    selection: &Selection,
+    candidates: &[Candidate],
+    batch_file: Option<&BatchFile>,
+) -> Result<Vec<PublicKey>> {
+    if !selection.is_repair() {
+        return Ok(Vec::new());
+    }
+    let Some(file) = batch_file else {
+        return Ok(selection.unconfirmed.clone());
+    };
+
+    let (mut keys, mut secrets) = (Vec::new(), Vec::new());
+    for candidate in candidates {
+        if let (Some(key), Material::Raw(secret)) = (candidate.public_key, &candidate.material)
+            && selection.unconfirmed.binary_search(&key).is_ok()
+        {
+            keys.push(key);
+            secrets.push(secret);
+        }
+    }
+    file.keep(&secrets)?;
+    Ok(keys)
+}
+
 /// Tells the holders of the deletions that they have missed, and of the unconfirmed keys that a repair will
 /// send. This comes before any share, so that they know it even if the job is interrupted.
-async fn prepare_holders(view: &View, selection: &Selection) -> Result<()> {
+async fn prepare_holders(view: &View, to_announce: &[PublicKey]) -> Result<()> {
     view.pass_on_deletions().await?;
-    if selection.is_repair() {
-        view.announce(&selection.unconfirmed).await?;
-    }
-    Ok(())
+    Ok(view.announce(to_announce).await?)
 }
 
 /// Sends the keys and their histories. Fails only before the first key is sent.

@@ -8,9 +8,10 @@ use crate::init::site::assert_says;
 use bytes::Bytes;
 use consigner_net::Response;
 use consigner_rules::PublicKey;
+use consigner_testkit::wait::eventually;
 use consigner_wire::{HOLDERS_STOPPED, path};
-use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use http::{HeaderMap, Method, StatusCode};
+use serde_json::json;
 
 const BACKUP: &str = "cluster backup --passphrase-file PASSPHRASE --to";
 const DELETE: &str = "keys delete --dir cluster --without-slashing-protection";
@@ -29,7 +30,12 @@ fn lose(cluster: &mut Cluster) {
 fn start_nodes(cluster: &mut Cluster, line: &str) {
     let said = cluster.site.ends(3, line);
     for start in printed_commands(&said).filter(|line| line.starts_with("run ")) {
-        cluster.site.start(start.split('/').nth(1).unwrap());
+        let node = start.split('/').nth(1).unwrap();
+        cluster.site.start(node);
+        let marker = cluster
+            .site
+            .path(&format!("cluster/{node}/data/initialized"));
+        eventually(node, || marker.exists().then_some(()));
     }
 }
 
@@ -138,7 +144,7 @@ async fn a_backup_a_removal_and_a_policy_need_the_word_of_two_nodes() {
     cluster.site.ends(0, IMPORT);
 
     an_earlier_backup_is_left_aside(&cluster, &front).await;
-    a_feigned_change_fails(&cluster, &front).await;
+    a_feigned_change_fails(&cluster, &front);
 }
 
 async fn an_earlier_backup_is_left_aside(cluster: &Cluster, front: &Front) {
@@ -167,27 +173,18 @@ async fn an_earlier_backup_is_left_aside(cluster: &Cluster, front: &Front) {
     site.shell("cp holders.json cluster/admin/");
 }
 
-async fn a_feigned_change_fails(cluster: &Cluster, front: &Front) {
-    let node = front.node("admin");
-    let status: Value = node.get(path::CLUSTER_STATUS).await.unwrap();
-    let headers = node
-        .get_json(path::CLUSTER_STATUS, START)
-        .await
-        .unwrap()
-        .response
-        .headers;
-    // What a transfer to the leader answers will do for any change of members.
-    let leader = json!({"to": status["nodes"][0]["report"]["leader"]});
-    let members = post(&node, path::TRANSFER_LEADER, &leader).await;
-    front.meddle(move |call| {
+fn a_feigned_change_fails(cluster: &Cluster, front: &Front) {
+    front.meddle(|call| {
         let body = match call.uri.path() {
-            path::MEMBERS_REMOVE => members.clone(),
+            path::MEMBERS_REMOVE => {
+                json!({"voters": [2, 3, 4], "learners": [], "leader": 2, "warnings": []})
+            }
             path::POLICY_APPLY => json!({"version": 9, "changes": [], "warnings": []}),
             _ => return Handling::Forward(Box::new(Some)),
         };
         Handling::Answer(Some(Response {
             status: StatusCode::OK,
-            headers: headers.clone(),
+            headers: HeaderMap::new(),
             body: body.to_string().into(),
         }))
     });

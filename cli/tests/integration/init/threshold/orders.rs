@@ -88,10 +88,8 @@ pub async fn a_repeat_deals_only_what_is_needed(cluster: &Cluster) {
     assert_eq!(records(cluster, key).await, first);
 
     let dealt = site.ends(0, &format!("{IMPORT} --fresh-shares"));
-    assert_says(
-        &dealt,
-        &["3 keys that sign now get new shares", "3 imported"],
-    );
+    assert_says(&dealt, &["3 imported"]);
+    assert!(!dealt.contains("until the next epoch"), "{dealt}");
     assert!(!dealt.contains("without a history"), "{dealt}");
     for (old, new) in first.iter().zip(records(cluster, key).await) {
         assert_ne!(old.share.unwrap().dealing, new.share.unwrap().dealing);
@@ -405,7 +403,7 @@ pub async fn a_deletion_needs_three_holders(cluster: &mut Cluster) {
     let [key, other, _] = cluster.keys();
     cluster.kill("node4");
     cluster
-        .until_status_says("Give `apply` the keystores")
+        .until_status_says("HOST --replaces 4` and `consigner apply`")
         .await;
     let target = cluster.until_votes(key).await;
 

@@ -3,6 +3,7 @@
 use super::cluster::Cluster;
 use crate::common::patiently;
 use crate::init::front::{post, reports_of};
+use crate::init::site::assert_says;
 use consigner_base::time::now_ms;
 use consigner_dev::signing::Duty;
 use consigner_keys::keyholder::shares::Order;
@@ -53,7 +54,10 @@ async fn a_repair_sets_a_floor_only_at_a_new_holder() {
     );
 
     let after_rollback = format!("{REPAIR} --fresh-shares --old-holders-stopped");
-    cluster.site.ends(0, &after_rollback);
+    assert_says(
+        &cluster.site.ends(0, &after_rollback),
+        &["3 keys that sign now get new shares"],
+    );
     assert_eq!(kept(records(&cluster, key).await), [false; 4]);
 
     a_message_waits_for_its_keys_batch(&cluster, key).await;

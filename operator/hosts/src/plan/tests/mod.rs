@@ -17,8 +17,16 @@ const SEEDS: u64 = 150;
 const EVENTS: usize = 12;
 
 fn options() -> Options {
+    Options::default()
+}
+
+fn too_few_shares() -> consigner_base::error::Error {
+    consigner_base::error::Error::new("too few shares")
+}
+
+fn without_shares() -> Options {
     Options {
-        repair: Repair::IfNeeded,
+        repair: Repair::Impossible(too_few_shares()),
         ..Options::default()
     }
 }
@@ -242,8 +250,10 @@ fn each_mistake_gets_its_own_refusal() {
 
     directory.add("host2", Some(2));
     assert_eq!(
-        world.plan(&directory, &Options::default()).err(),
-        Some(Refusal::NoKeystores)
+        world.plan(&directory, &without_shares()).err(),
+        Some(Refusal::ChangeMustWait(Box::new(Refusal::NoKeystores(
+            too_few_shares()
+        ))))
     );
     world.host("host1").is_off = true;
     assert_matches!(

@@ -1,7 +1,7 @@
 //! Which secrets are sealed, and which are erased.
 
 use super::world::{Directory, World};
-use super::{installed, options, outline};
+use super::{installed, options, outline, without_shares};
 use crate::facts::{ServiceFacts, Tpm};
 use crate::findings::Remark;
 use crate::options::Options;
@@ -181,7 +181,7 @@ fn a_former_node_keeps_its_shares_until_the_keys_are_repaired() {
     directory.remove(5);
     world.voters.remove(&5);
 
-    let plan = world.plan(&directory, &Options::default()).unwrap();
+    let plan = world.plan(&directory, &without_shares()).unwrap();
 
     assert_eq!(outline(&plan), "stop 5");
     assert!(

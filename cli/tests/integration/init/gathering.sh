@@ -1,0 +1,50 @@
+# shellcheck shell=bash
+# Runs in machines.sh, and secrets.rs sets the function sign.
+
+apply() { consigner apply --dir=cluster --yes --package consigner_*.deb "$@"; }
+leaves_no_batch() { test -z "$(find "$1" machines -name repair-batch -o -name consigner-batch-keys)"; }
+
+consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4 \
+    --client validator=10.0.0.8 --fee-recipient any --no-doppelganger-protection
+apply
+consigner keys import --dir cluster --from validator_keys --password-file password.txt
+rm -r validator_keys
+
+# The repair is killed between its stop and the new shares, so only its batch has the key. A kill that comes too late is
+# tried again.
+logs=(machines/10.0.0.{1..4}/lib/consigner.log)
+until_all_log() { until [ "$(grep -l "$1" "${logs[@]}" | wc -l)" = 4 ]; do sleep 0.01; done; }
+for _ in {1..9}; do
+    truncate --size 0 "${logs[@]}"
+    consigner apply --dir=cluster --yes --fresh-shares &
+    until_all_log share_stop
+    kill -KILL $!
+    until_all_log 'share_stop.*done'
+    grep -q share_accept "${logs[@]}" || break
+done
+if grep share_accept "${logs[@]}"; then exit 1; fi
+test -s cluster/repair-batch
+apply
+leaves_no_batch cluster
+sign >repeated.json
+
+# A host is lost. While a second one sends no share, nothing changes.
+ssh 10.0.0.4 systemctl disable --now consigner
+rm machines/10.0.0.4.pid
+consigner init node --dir cluster 10.0.0.5 --replaces 4
+file=machines/10.0.0.3/lib/consigner/keyholder-watermarks
+mv $file $file.hidden
+ends 1 "too few shares" apply
+test ! -e machines/10.0.0.5/etc/consigner
+mv $file.hidden $file
+apply
+leaves_no_batch cluster
+sign >replaced.json
+
+# The cluster is lost with one more host.
+for n in 1 2 3 5; do ssh 10.0.0.$n systemctl disable --now consigner; done
+rm -r machines/10.0.0.2/lib/consigner/*
+consigner init restore --dir cluster --to restored
+consigner restore --dir restored --yes
+leaves_no_batch restored
+sign >restored.json
