@@ -28,7 +28,7 @@ use consigner_rules::{Epoch, PublicKey, Root, codec};
 use consigner_testkit::wait::until;
 use consigner_wire::path;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{Method, StatusCode};
+use http::Method;
 use liar::{Liar, Lie};
 use serde_json::json;
 use std::path::Path;
@@ -574,10 +574,11 @@ impl Intrusion {
                 keys.is_ok_and(|answer| answer.ok().is_ok())
             })
             .await;
-            assert_eq!(
-                self.admin_at(place).probe(path::KEYS, START).await,
-                Some(StatusCode::FORBIDDEN)
-            );
+            // A node answers 503 while it is out of contact, as it can be on a busy machine.
+            let admin = self.admin_at(place);
+            let list = || admin.get::<serde_json::Value>(path::KEYS);
+            let refusal = consigner_client::retry(START, CallError::is_transient, list).await;
+            assert!(refusal.unwrap_err().is_forbidden());
 
             for client in [balancer, self.cluster.validator(place)] {
                 for order in &orders {
