@@ -1,8 +1,10 @@
 //! The rare events of a cluster's life, by the commands that `init` prints for them.
 
 use super::cluster::{Cluster, IMPORT};
+use crate::init::front::reports_of;
 use crate::init::site::{Site, assert_says};
 use consigner_directory::plan::{Node, Plan};
+use consigner_testkit::wait::eventually;
 
 /// The printed commands, with the test's files in place of the operator's.
 pub fn printed_commands(steps: &str) -> impl Iterator<Item = String> {
@@ -99,7 +101,12 @@ async fn shares_follow_a_new_master_key_a_wiped_host_and_a_restore() {
         0,
         "cluster backup --dir cluster --to BACKUP --passphrase-file PASSPHRASE",
     );
-    // Without node 3, nothing is signed unless the new holder takes part.
+    // Without node 3, nothing is signed unless the new holder takes part, and only that holder has a floor.
+    let reports = reports_of(&cluster.site, key).await;
+    let floor = reports[3].record.floor.unwrap().marks;
+    eventually("the floor's end", || {
+        (cluster.epoch() > floor.target).then_some(())
+    });
     cluster.kill("node3");
     let target = cluster.until_votes(key).await;
 
