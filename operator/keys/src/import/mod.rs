@@ -328,7 +328,8 @@ fn keys_to_announce(
         return Ok(selection.unconfirmed.clone());
     };
 
-    let (mut keys, mut secrets) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut secrets = Vec::new();
     for candidate in candidates {
         if let (Some(key), Material::Raw(secret)) = (candidate.public_key, &candidate.material)
             && selection.unconfirmed.binary_search(&key).is_ok()
