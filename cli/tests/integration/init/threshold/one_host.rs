@@ -6,6 +6,7 @@ use crate::common::START;
 use crate::init::front::{Front, Handling, post, reports_of};
 use crate::init::site::assert_says;
 use bytes::Bytes;
+use consigner_base::time::now_secs;
 use consigner_net::Response;
 use consigner_rules::PublicKey;
 use consigner_testkit::wait::eventually;
@@ -160,8 +161,12 @@ async fn an_earlier_backup_is_left_aside(cluster: &Cluster, front: &Front) {
     let keep_one = format!("{BACKUP} backups --keep 1 --dir cluster");
     assert_says(&site.ends(0, &keep_one), &["2 threshold keys"]);
 
-    // Only the liar can be reached, and the file's name has a new second.
-    site.shell("cp cluster/admin/holders.json . && sleep 1");
+    // A backup is named after the second in which it is taken.
+    let taken_by = now_secs();
+    eventually("the next second", || (now_secs() > taken_by).then_some(()));
+
+    // Only the liar can be reached.
+    site.shell("cp cluster/admin/holders.json .");
     for place in 2..=4 {
         let host = site.host(place);
         site.shell(&format!(
