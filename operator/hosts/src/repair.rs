@@ -104,6 +104,7 @@ impl Tools {
         let client = connect(goal)?.with_old_holders_stopped(job.are_old_holders_stopped);
         let request = ImportRequest {
             scope,
+            interrupted: BatchFile::keys_in(&goal.dir.join(REPAIR_BATCH))?,
             ..job.request.clone()
         };
         let report = match job.gathered.take() {

@@ -70,6 +70,7 @@ impl SupplyArgs {
                 .supply_from_any_sources(trust, &self.beacon, self.justified)?,
             scope,
             fresh_shares: self.fresh_shares,
+            interrupted: BTreeSet::new(),
             histories: None,
             accept: Vec::new(),
         })

@@ -23,8 +23,13 @@ for _ in {1..9}; do
     grep -q share_accept "${logs[@]}" || break
 done
 if grep share_accept "${logs[@]}"; then exit 1; fi
-test -s cluster/repair-batch
+cp cluster/repair-batch .
 apply
+leaves_no_batch cluster
+
+# An earlier copy of the directory still has the file, whose key is gone.
+mv repair-batch cluster/
+ends 0 "1 imported" apply
 leaves_no_batch cluster
 sign >repeated.json
 

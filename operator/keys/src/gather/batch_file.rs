@@ -13,7 +13,7 @@ use consigner_keys::{PlainDataKey, SecretKey, seal, unseal};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, SealedKey, codec};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -38,17 +38,12 @@ impl BatchFile {
         let mut batch = Self {
             path: path.to_owned(),
             secret: Zeroizing::new(random()?),
-            kept: RefCell::default(),
+            kept: RefCell::new(read(path)?),
             unopened: Vec::new(),
         };
-        if !path.try_exists()? {
+        if batch.kept.borrow().is_empty() {
             return Ok(batch);
         }
-
-        let read =
-            || -> Result<Vec<SealedKey>> { Ok(codec::decode(&file::read(path, FILE_BYTES_MAX)?)?) };
-        let kept = read().with_context(|| format!("{} cannot be read", path.display()))?;
-        batch.kept = RefCell::new(kept.into_iter().map(|key| (key.public_key, key)).collect());
 
         let is_opened = offered.into_iter().any(|line| {
             hex::decode_to_slice(line, &mut *batch.secret).is_ok() && batch.secrets().is_ok()
@@ -60,7 +55,12 @@ impl BatchFile {
         Ok(batch)
     }
 
-    /// Fails if writing the file would lose a key that it has not given up, and that is not among the `known`.
+    /// The validators in the file, if there is one. Their names are not encrypted.
+    pub fn keys_in(path: &Path) -> Result<BTreeSet<PublicKey>> {
+        Ok(read(path)?.into_keys().collect())
+    }
+
+    /// Fails if the file could not be opened, and has a key that is not among the `known`. Writing would lose it.
     pub(super) fn check_may_replace(&self, known: &BTreeMap<PublicKey, SecretKey>) -> Result<()> {
         match self.unopened.iter().find(|key| !known.contains_key(key)) {
             Some(key) => bail!(
@@ -116,4 +116,17 @@ impl BatchFile {
     fn data_key(&self) -> PlainDataKey {
         PlainDataKey::new([0; 16], ANY_CLUSTER, &self.secret)
     }
+}
+
+fn read(path: &Path) -> Result<BTreeMap<PublicKey, SealedKey>> {
+    if !path.try_exists()? {
+        return Ok(BTreeMap::new());
+    }
+    let decode =
+        || -> Result<Vec<SealedKey>> { Ok(codec::decode(&file::read(path, FILE_BYTES_MAX)?)?) };
+    let sealed = decode().with_context(|| format!("{} cannot be read", path.display()))?;
+    Ok(sealed
+        .into_iter()
+        .map(|key| (key.public_key, key))
+        .collect())
 }

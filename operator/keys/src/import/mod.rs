@@ -33,7 +33,7 @@ use consigner_client::job::{JobResult, usage};
 use consigner_client::keys::{self, ImportTerms};
 use consigner_client::{CallError, ClusterClient};
 use consigner_keys::source::{Leftover, LeftoverKind, LoosePermissions};
-use consigner_keys::{Candidate, DecryptPool, Material};
+use consigner_keys::{Candidate, DecryptPool, Material, SecretKey};
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
 use consigner_operator_cluster::beacons::{Beacons, Justification};
@@ -81,6 +81,9 @@ pub struct ImportRequest {
     pub scope: Scope,
     /// Whether to replace a key's shares even if all holders have theirs.
     pub fresh_shares: bool,
+    /// The keys that an interrupted run may have ordered to stop. They get new shares even if all holders have theirs,
+    /// because that order may still be on its way, and only a later one makes it void.
+    pub interrupted: BTreeSet<PublicKey>,
     /// Interchange files, or directories of them, that are merged before a key is enabled.
     pub histories: Option<Vec<PathBuf>>,
     /// The keys to import although the cluster has deleted them, or their history proves two signers.
@@ -170,10 +173,21 @@ async fn import_from(
         );
     }
 
-    let selection = Arc::new(Selection::new(&view, scope.clone(), request.fresh_shares));
+    let selection = Arc::new(Selection::new(
+        &view,
+        scope.clone(),
+        request.fresh_shares,
+        &request.interrupted,
+    ));
     importer.splits_whole_keys = selection.is_split();
     importer.repairable.extend(&selection.to_split);
-    let to_announce = keys_to_announce(&selection, &gathered.candidates, batch_file)?;
+    let mut to_announce = selection.to_announce();
+    if let Some(file) = batch_file {
+        // To announce a key is to stop it, which erases any share that a holder still has.
+        to_announce = &to_announce & &offered.iter().copied().collect();
+        let at_risk = &to_announce | &request.interrupted;
+        file.keep(&secrets_of(&at_risk, &gathered.candidates))?;
+    }
     let mut opening = KeyOpener::new(
         gathered.candidates,
         supply.pool.clone(),
@@ -200,7 +214,7 @@ async fn import_from(
     }
     selection.confirm(&to_send, console)?;
     opening.refused = ask_about_deleted_keys(&sender, &to_send, console).await?;
-    prepare_holders(&view, &to_announce)
+    prepare_holders(&view, to_announce)
         .await
         .context(NOTHING_SENT)?;
 
@@ -314,39 +328,25 @@ async fn ask_about_deleted_keys(
     Ok(refused)
 }
 
-/// The unconfirmed keys of a repair. To announce a key is to stop it, which erases any share that a holder still
-/// has. So without keystores, these are only the keys that have been put into the batch file here.
-fn keys_to_announce(
-    selection: &Selection,
-    candidates: &[Candidate],
-    batch_file: Option<&BatchFile>,
-) -> Result<Vec<PublicKey>> {
-    if !selection.is_repair() {
-        return Ok(Vec::new());
-    }
-    let Some(file) = batch_file else {
-        return Ok(selection.unconfirmed.clone());
-    };
-
-    let mut keys = Vec::new();
+/// The secrets of those of the `keys` that the candidates have in plain.
+fn secrets_of<'a>(keys: &BTreeSet<PublicKey>, candidates: &'a [Candidate]) -> Vec<&'a SecretKey> {
     let mut secrets = Vec::new();
     for candidate in candidates {
-        if let (Some(key), Material::Raw(secret)) = (candidate.public_key, &candidate.material)
-            && selection.unconfirmed.binary_search(&key).is_ok()
+        if let Material::Raw(secret) = &candidate.material
+            && candidate.public_key.is_some_and(|key| keys.contains(&key))
         {
-            keys.push(key);
             secrets.push(secret);
         }
     }
-    file.keep(&secrets)?;
-    Ok(keys)
+    secrets
 }
 
 /// Tells the holders of the deletions that they have missed, and of the unconfirmed keys that a repair will
 /// send. This comes before any share, so that they know it even if the job is interrupted.
-async fn prepare_holders(view: &View, to_announce: &[PublicKey]) -> Result<()> {
+async fn prepare_holders(view: &View, to_announce: BTreeSet<PublicKey>) -> Result<()> {
     view.pass_on_deletions().await?;
-    Ok(view.announce(to_announce).await?)
+    let keys: Vec<_> = to_announce.into_iter().collect();
+    Ok(view.announce(&keys).await?)
 }
 
 /// Sends the keys and their histories. Fails only before the first key is sent.

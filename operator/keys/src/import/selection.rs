@@ -44,7 +44,7 @@ pub(super) struct Selection {
     /// The cluster's keys that are due to get new shares. The value says whether the key can sign now.
     due: BTreeMap<PublicKey, bool>,
     /// The keys in `due` that the log lists, but the holders do not confirm.
-    pub(super) unconfirmed: Vec<PublicKey>,
+    unconfirmed: Vec<PublicKey>,
     /// The keys in `due` that are whole, and are to be split.
     pub(super) to_split: BTreeSet<PublicKey>,
     /// The keys that are not sent, and count as errors.
@@ -57,7 +57,12 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn new(view: &View, scope: Scope, wants_fresh_shares: bool) -> Self {
+    pub(super) fn new(
+        view: &View,
+        scope: Scope,
+        wants_fresh_shares: bool,
+        interrupted: &BTreeSet<PublicKey>,
+    ) -> Self {
         let mut selection = Self {
             scope,
             wants_fresh_shares,
@@ -82,7 +87,7 @@ impl Selection {
                 .refused
                 .extend(whole.into_iter().map(|key| (key, HELD_WHOLE.to_owned())));
         }
-        selection.add_threshold_keys(view);
+        selection.add_threshold_keys(view, interrupted);
         selection.keep_to_named();
         selection
     }
@@ -106,16 +111,18 @@ impl Selection {
             .extend(absent.into_iter().map(|key| (key, NOT_HERE.to_owned())));
     }
 
-    fn add_threshold_keys(&mut self, view: &View) {
+    fn add_threshold_keys(&mut self, view: &View, interrupted: &BTreeSet<PublicKey>) {
         let repairable = view.repairable();
         for (key, entry) in view.keys() {
             let dispute = entry.dispute().map(|(dispute, _)| dispute);
             let described = || view.dispute(key).map(|reason| (*key, reason));
             let is_unconfirmed = dispute == Some(Dispute::Unconfirmed);
+            let may_stay =
+                entry.is_dealt() && !self.wants_fresh_shares && !interrupted.contains(key);
 
             if self.to_split.contains(key) {
                 self.due.insert(*key, true);
-            } else if repairable.contains(key) && entry.is_dealt() && !self.wants_fresh_shares {
+            } else if repairable.contains(key) && may_stay {
                 self.complete.insert(*key);
             } else if repairable.contains(key) && self.is_outside_restore(key) {
                 self.refused.insert(*key, NOT_RESTORED.to_owned());
@@ -131,6 +138,12 @@ impl Selection {
                 self.strays.extend(described());
             }
         }
+    }
+
+    /// The keys whose shares the holders are told to expect, before any is dealt.
+    pub(super) fn to_announce(&self) -> BTreeSet<PublicKey> {
+        let unconfirmed = self.unconfirmed.iter().copied();
+        unconfirmed.filter(|_| self.is_repair()).collect()
     }
 
     fn is_outside_restore(&self, key: &PublicKey) -> bool {

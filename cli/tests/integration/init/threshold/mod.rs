@@ -3,6 +3,7 @@
 pub(super) mod cluster;
 mod exits;
 mod files;
+mod gathered;
 #[path = "../../../../../chaos-tests/tests/integration/common/image.rs"]
 mod image;
 pub(super) mod life;
