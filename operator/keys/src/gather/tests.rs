@@ -18,6 +18,22 @@ fn no_batch() -> BatchFile {
     BatchFile::open(Path::new("no such file"), []).unwrap()
 }
 
+/// What a host prints, between the lines of a login script. It has the share twice.
+fn answer((dealing, holders, position, share): &Offer, gatherer: &Gatherer) -> String {
+    let pubkey = interop_secret(0).public_key();
+    let sent = SentShare {
+        pubkey,
+        id: ShareId {
+            dealing: OrderId([*dealing; 16]),
+            holders: *holders,
+            position: *position,
+        },
+        parcel: Parcel::of_secret(&pubkey, share, &gatherer.recipient()).unwrap(),
+    };
+    let line = serde_json::to_string(&[&sent, &sent]).unwrap();
+    format!("Welcome!{ANSWER_MARK}{line}\nBye")
+}
+
 /// Whether the offers of the hosts `host0`, `host1` and so on make the key.
 fn gather(offers: &[Offer], batch_file: BatchFile) -> Result<bool> {
     gather_despite(&[], offers, batch_file)
@@ -26,21 +42,8 @@ fn gather(offers: &[Offer], batch_file: BatchFile) -> Result<bool> {
 fn gather_despite(distrusted: &[&str], offers: &[Offer], batch_file: BatchFile) -> Result<bool> {
     let pubkey = interop_secret(0).public_key();
     let mut gatherer = Gatherer::new(&[pubkey].into())?;
-    for (host, (dealing, holders, position, share)) in offers.iter().enumerate() {
-        let sent = SentShare {
-            pubkey,
-            id: ShareId {
-                dealing: OrderId([*dealing; 16]),
-                holders: *holders,
-                position: *position,
-            },
-            parcel: Parcel::of_secret(&pubkey, share, &gatherer.recipient())?,
-        };
-        let line = serde_json::to_string(&[&sent, &sent])?;
-        gatherer.add(
-            &format!("host{host}"),
-            &format!("Welcome!{ANSWER_MARK}{line}\nBye"),
-        )?;
+    for (host, offer) in offers.iter().enumerate() {
+        gatherer.add(&format!("host{host}"), &answer(offer, &gatherer))?;
     }
     let secrets = gatherer.finish(batch_file, distrusted)?.secrets;
     Ok(secrets.get(&pubkey).map(SecretKey::public_key) == Some(pubkey))
@@ -118,4 +121,38 @@ fn a_key_without_shares_comes_from_the_batch_file_if_a_host_has_its_key() {
     written.release(&first.public_key());
     written.keep(&[&second]).unwrap();
     assert_eq!(gather(&[], reopen()), Ok(false));
+}
+
+#[test]
+fn no_changed_byte_in_one_answer_gives_a_wrong_key_or_blames_another_host() {
+    let pubkey = interop_secret(0).public_key();
+    let offers = dealt(1, 4);
+    let finish = |at: usize| {
+        let mut gatherer = Gatherer::new(&[pubkey].into()).unwrap();
+        let mut lines: Vec<_> = offers
+            .iter()
+            .map(|offer| answer(offer, &gatherer))
+            .collect();
+        let old = lines[0].get(at..=at)?;
+        let new = if old == "2" { "3" } else { "2" };
+        lines[0].replace_range(at..=at, new);
+
+        let _may_be_unreadable = gatherer.add("host0", &lines[0]);
+        for (host, line) in lines.iter().enumerate().skip(1) {
+            gatherer.add(&format!("host{host}"), line).unwrap();
+        }
+        Some(gatherer.finish(no_batch(), &[]))
+    };
+
+    let mut refusals = 0;
+    for result in (0..).map_while(finish) {
+        match result {
+            Ok(gathered) => assert_eq!(gathered.secrets[&pubkey].public_key(), pubkey),
+            Err(error) => {
+                assert!(error.to_string().starts_with("host0 has sent"), "{error}");
+                refusals += 1;
+            }
+        }
+    }
+    assert!(refusals > 0);
 }
