@@ -30,8 +30,7 @@ impl RepairFlags {
         }
         let access = AccessArgs::of_directory(dir);
         Ok(RepairJob::new(
-            self.supply
-                .request_with_any_sources(Scope::Repair, &access)?,
+            self.supply.request(Scope::Repair, &access)?,
             has_stopped_old_holders || self.supply.are_old_holders_stopped(),
         ))
     }

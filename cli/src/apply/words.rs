@@ -169,7 +169,7 @@ pub(super) fn describe_refusal(refusal: &Refusal, goal: &Goal) -> String {
             "the keys need a repair, and that needs every host, but node {node} does not answer. \
              Bring it back, or replace it too with `consigner init node --dir {dir} HOST --replaces {node}`"
         ),
-        Refusal::NoKeystores(error) => format!("{error}. {NO_KEYSTORES}"),
+        Refusal::KeysNotGathered(error) => format!("{error}. {NO_KEYSTORES}"),
     }
 }
 

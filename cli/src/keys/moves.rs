@@ -118,11 +118,9 @@ impl SidesArgs {
 pub(super) async fn take_over(args: TakeOverArgs) -> CommandResult {
     harden_or_warn();
     let sides = &args.sides;
-    let supply = args.source.supply(
-        args.enclave.trust(&sides.access)?,
-        &args.beacon,
-        args.justified,
-    )?;
+    let trust = args.enclave.trust(&sides.access)?;
+    args.source.check_names_source()?;
+    let supply = args.source.supply(trust, &args.beacon, args.justified)?;
     let report =
         moves::take_over(sides.request()?, &supply, &args.accept, &sides.terminal()).await?;
 

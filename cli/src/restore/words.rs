@@ -100,7 +100,7 @@ pub(super) fn describe_problem(problem: &Problem, job: &Job) -> String {
         Problem::NoSource => {
             "no host has an old node's data: add --backup FILE --passphrase-file FILE".to_owned()
         }
-        Problem::NoKeystores(error) => format!(
+        Problem::KeysNotGathered(error) => format!(
             "{error}. {NO_KEYSTORES}. Or leave out a faulty host with --ignore-disk, and a key that does \
              not belong here with --deleted"
         ),

@@ -84,7 +84,7 @@ pub enum Refusal {
     /// A repair needs every holder, and this one does not answer.
     SilentHolder(u64),
     /// New holders are due, and for this reason the hosts' shares do not make the keys.
-    NoKeystores(Error),
+    KeysNotGathered(Error),
 }
 
 /// What shows that a machine has seen a newer copy of the directory.

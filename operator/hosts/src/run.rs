@@ -10,7 +10,7 @@ use crate::plan::{self, Action, Plan, Step};
 use crate::remote::Lock;
 use crate::repair::SharePlace;
 use crate::survey::{SETTLE_TIME, survey};
-use crate::tools::{Tools, await_health, check_shares, connect};
+use crate::tools::{RepairJob, Tools, await_health, check_shares, connect};
 use consigner_base::durable::{self, PUBLIC};
 use consigner_base::error::{Context as _, Error};
 use consigner_client::cross_check::View;
@@ -283,7 +283,12 @@ impl Run<'_> {
                 Action::Promote(_) | Action::Replace { .. } | Action::Remove(_)
             )
         };
-        self.tools.must_gather() && !self.outcome.done.iter().any(changes_holders)
+        let has_keystores = self
+            .tools
+            .repair
+            .as_ref()
+            .is_some_and(RepairJob::has_keystores);
+        !has_keystores && !self.outcome.done.iter().any(changes_holders)
     }
 
     fn has_lost_a_lock(&mut self) -> bool {

@@ -70,7 +70,7 @@ pub enum Problem {
     // The sources.
     NoSource,
     /// The operator has given no keystores, and for this reason the hosts' shares do not make the keys.
-    NoKeystores(Error),
+    KeysNotGathered(Error),
     UnusableDisk {
         host: String,
         path: String,

@@ -201,7 +201,7 @@ impl<'a, S: Site> Run<'a, S> {
             self.restorer
                 .gather_keys(&plan, &facts)
                 .await
-                .map_err(|error| self.refusal(vec![Problem::NoKeystores(error)]))?;
+                .map_err(|error| self.refusal(vec![Problem::KeysNotGathered(error)]))?;
             job.goal.revisions.write(&job.goal.revision_folders)?;
 
             // Act only up to the last step that stops a node, and then survey again, because a disk is final

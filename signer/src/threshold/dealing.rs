@@ -17,6 +17,7 @@ pub(crate) const DRAIN_TIME: Duration = Duration::from_millis(250);
 /// How long after the stop a message waits for the new shares. If the command has died, they never come.
 const WAIT_MAX: Duration = Duration::from_secs(4);
 
+/// The pause between two looks. The other holders do not tell this node when they have their shares, so it must ask again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The keys that an import has stopped within the last [`WAIT_MAX`].

@@ -250,17 +250,17 @@ Exit codes: 0 every holder has a share of every key, 1 nothing was done, 2 usage
 are missing.";
 
 impl SourceArgs {
-    /// The sources that the flags name. Fails if there are none.
-    pub(super) fn config(&self) -> Result<SourceConfig, String> {
-        let config = self.any_sources()?;
-        if config.is_empty() {
+    /// Fails unless the flags name a source. Only a repair that gathers the shares can do without one.
+    pub(in crate::keys) fn check_names_source(&self) -> CommandResult<()> {
+        if self.config().map_err(usage)?.is_empty() {
             let flags = "--from, --web3signer-config, --aws-secrets, --azure-vault, --gcp-secrets or --vault-kv";
-            return Err(format!("no key source specified: use {flags}"));
+            return Err(usage(format!("no key source specified: use {flags}")));
         }
-        Ok(config)
+        Ok(())
     }
 
-    fn any_sources(&self) -> Result<SourceConfig, String> {
+    /// The sources that the flags name.
+    fn config(&self) -> Result<SourceConfig, String> {
         let keystores = self.from.clone().map(|keystores| DirectorySource {
             keystores,
             passwords: self.password_source(),
@@ -285,18 +285,8 @@ impl SourceArgs {
         beacon: &BeaconArgs,
         justified: JustifiedArgs,
     ) -> CommandResult<Supply> {
-        self.config().map_err(usage)?;
-        self.supply_from_any_sources(trust, beacon, justified)
-    }
-
-    pub(super) fn supply_from_any_sources(
-        &self,
-        trust: Trust,
-        beacon: &BeaconArgs,
-        justified: JustifiedArgs,
-    ) -> CommandResult<Supply> {
         Ok(Supply {
-            sources: self.any_sources().map_err(usage)?,
+            sources: self.config().map_err(usage)?,
             pool: self.pool(),
             trust,
             beacon_urls: beacon.beacon_url.clone(),

@@ -23,6 +23,7 @@ use std::path::Path;
 
 pub(super) async fn main(ImportArgs { additions, common }: ImportArgs) -> CommandResult {
     let scope = named_keys(additions.pubkey_file.as_deref())?.map_or(Scope::All, Scope::Named);
+    common.supply.source.check_names_source()?;
     let request = ImportRequest {
         histories: additions.slashing_protection,
         accept: additions.accept,
@@ -38,6 +39,7 @@ pub(super) async fn repair(args: RepairArgs) -> CommandResult {
         Scope::Repair
     };
     let common = &args.common;
+    common.supply.source.check_names_source()?;
     run(common, &common.supply.request(scope, &common.access)?).await
 }
 
@@ -52,22 +54,9 @@ impl SupplyArgs {
         scope: Scope,
         access: &AccessArgs,
     ) -> CommandResult<ImportRequest> {
-        // A missing source is reported before anything about the cluster.
-        self.source.config().map_err(usage)?;
-        self.request_with_any_sources(scope, access)
-    }
-
-    /// Like [`Self::request`], but the flags need name no source.
-    pub(crate) fn request_with_any_sources(
-        &self,
-        scope: Scope,
-        access: &AccessArgs,
-    ) -> CommandResult<ImportRequest> {
         let trust = self.enclave.trust(access)?;
         Ok(ImportRequest {
-            supply: self
-                .source
-                .supply_from_any_sources(trust, &self.beacon, self.justified)?,
+            supply: self.source.supply(trust, &self.beacon, self.justified)?,
             scope,
             fresh_shares: self.fresh_shares,
             interrupted: BTreeSet::new(),

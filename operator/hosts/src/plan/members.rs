@@ -203,7 +203,7 @@ impl Planner<'_> {
 
         if let Repair::Impossible(error) = self.options.repair.clone() {
             if has_new_holders {
-                return Err(Refusal::NoKeystores(error));
+                return Err(Refusal::KeysNotGathered(error));
             }
             self.plan.left.push(Remark::RepairNeedsKeystores(error));
             return Ok(());

@@ -16,10 +16,6 @@ use world::{CERTIFICATE, Directory, Host, World};
 const SEEDS: u64 = 150;
 const EVENTS: usize = 12;
 
-fn options() -> Options {
-    Options::default()
-}
-
 fn too_few_shares() -> consigner_base::error::Error {
     consigner_base::error::Error::new("too few shares")
 }
@@ -34,7 +30,7 @@ fn without_shares() -> Options {
 fn installed(size: u64, has_shares: bool) -> (World, Directory) {
     let mut world = World::default();
     let mut directory = Directory::new(size);
-    world.apply(&mut directory, &options()).unwrap();
+    world.apply(&mut directory, &Options::default()).unwrap();
     world.holders = has_shares.then(|| world.voters.clone());
     (world, directory)
 }
@@ -58,7 +54,7 @@ fn outline(plan: &Plan) -> String {
 
 /// The refusal itself, whether or not it offers to hand out files.
 fn refusal(world: &World, directory: &Directory) -> Refusal {
-    let refusal = world.plan(directory, &options()).unwrap_err();
+    let refusal = world.plan(directory, &Options::default()).unwrap_err();
     if let Refusal::ChangeMustWait(reason) = refusal {
         return *reason;
     }
@@ -122,14 +118,14 @@ fn every_job_finishes_wherever_it_is_killed() {
         for killed_at in 0.. {
             let (mut world, mut directory) = installed(4, true);
             job(&mut directory);
-            let plan = world.plan(&directory, &options()).unwrap();
+            let plan = world.plan(&directory, &Options::default()).unwrap();
             assert_eq!(outline(&plan), expected);
             if killed_at == plan.steps.len() {
                 break;
             }
 
             kill(&mut world, &mut directory, &plan, killed_at);
-            world.apply(&mut directory, &options()).unwrap();
+            world.apply(&mut directory, &Options::default()).unwrap();
             assert_converged(&mut world, &directory);
         }
     }
@@ -152,7 +148,7 @@ fn with_a_host_down_files_go_out_but_no_needed_node_restarts() {
         directory.edit(NODE_SETTINGS);
         world.host("host1").is_off = true;
 
-        let plan = world.plan(&directory, &options()).unwrap();
+        let plan = world.plan(&directory, &Options::default()).unwrap();
 
         assert_eq!(outline(&plan).matches("copy").count() as u64, size - 1);
         assert_eq!(outline(&plan).matches("restart").count(), restarts);
@@ -175,18 +171,18 @@ fn a_single_node_restarts_only_by_order() {
     directory.edit(NODE_SETTINGS);
 
     for (options, expected) in [
-        (options(), ""),
+        (Options::default(), ""),
         (
             Options {
                 allow_pause: true,
-                ..options()
+                ..Options::default()
             },
             "restart 1",
         ),
         (
             Options {
                 restart: [1].into(),
-                ..options()
+                ..Options::default()
             },
             "restart 1",
         ),
@@ -225,7 +221,7 @@ fn empty_hosts_get_no_second_cluster() {
                     &directory,
                     &Options {
                         form: true,
-                        ..options()
+                        ..Options::default()
                     }
                 )
                 .is_err()
@@ -238,7 +234,7 @@ fn each_mistake_gets_its_own_refusal() {
     let (mut world, mut directory) = installed(4, true);
     let outdated = directory.copy();
     directory.edit(CERTIFICATE);
-    world.apply(&mut directory, &options()).unwrap();
+    world.apply(&mut directory, &Options::default()).unwrap();
     assert_matches!(
         refusal(&world, &outdated),
         Refusal::OutdatedDirectory { .. }
@@ -251,7 +247,7 @@ fn each_mistake_gets_its_own_refusal() {
     directory.add("host2", Some(2));
     assert_eq!(
         world.plan(&directory, &without_shares()).err(),
-        Some(Refusal::ChangeMustWait(Box::new(Refusal::NoKeystores(
+        Some(Refusal::ChangeMustWait(Box::new(Refusal::KeysNotGathered(
             too_few_shares()
         ))))
     );
@@ -294,7 +290,7 @@ fn live(rng: &mut Rng) -> &'static str {
         let scope = [Scope::Files, Scope::Settings, Scope::Joins].get(rng.usize(..10));
         let options = Options {
             scope: scope.copied().unwrap_or_default(),
-            ..options()
+            ..Options::default()
         };
         let used = if rng.u8(..6) == 0 {
             &mut safe
@@ -318,7 +314,7 @@ fn live(rng: &mut Rng) -> &'static str {
     }
 
     recover(&mut world);
-    match world.apply(&mut directory, &options()) {
+    match world.apply(&mut directory, &Options::default()) {
         Ok(plan) if plan.left.is_empty() => {
             assert_converged(&mut world, &directory);
             "converged"

@@ -1,7 +1,7 @@
 //! The choice of doppelganger protection, on hosts that run 0.5.0.
 
+use super::installed;
 use super::world::{Directory, World};
-use super::{installed, options};
 use crate::findings::{Refusal, Remark};
 use crate::options::Options;
 use crate::package::{Build, Package};
@@ -28,14 +28,14 @@ fn upgrade() -> Options {
     });
     Options {
         package,
-        ..options()
+        ..Options::default()
     }
 }
 
 #[test]
 fn a_public_network_is_upgraded_only_with_beacon_nodes_or_the_opt_out() {
     let (world, mut directory) = on_the_last_release(Protection::Unchosen);
-    assert!(world.plan(&directory, &options()).is_ok());
+    assert!(world.plan(&directory, &Options::default()).is_ok());
 
     assert_eq!(
         world.plan(&directory, &upgrade()).err(),
@@ -59,8 +59,8 @@ fn a_node_gets_its_beacon_nodes_only_with_a_program_that_knows_the_setting() {
         steps.iter().filter(|step| delivers(&step.action)).count()
     };
 
-    assert_eq!(deliveries(&options()), 0);
+    assert_eq!(deliveries(&Options::default()), 0);
     assert_eq!(deliveries(&upgrade()), 3);
-    let notes = world.plan(&directory, &options()).unwrap().notes;
+    let notes = world.plan(&directory, &Options::default()).unwrap().notes;
     assert!(notes.contains(&Remark::TooOldForProtection(1)), "{notes:?}");
 }

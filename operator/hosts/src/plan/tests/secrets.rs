@@ -1,7 +1,7 @@
 //! Which secrets are sealed, and which are erased.
 
 use super::world::{Directory, World};
-use super::{installed, options, outline, without_shares};
+use super::{installed, outline, without_shares};
 use crate::facts::{ServiceFacts, Tpm};
 use crate::findings::Remark;
 use crate::options::Options;
@@ -109,7 +109,7 @@ fn a_key_takes_the_form_that_its_host_can_open() {
         let (mut world, directory) = with_a_key();
         change(&mut world.host("host1").found);
 
-        let plan = world.plan(&directory, &options()).unwrap();
+        let plan = world.plan(&directory, &Options::default()).unwrap();
 
         assert_eq!(steps_on_first(&plan), expected, "case {number}");
     }
@@ -133,7 +133,7 @@ fn the_plain_key_returns_before_an_older_program_starts() {
             &directory,
             &Options {
                 package,
-                ..options()
+                ..Options::default()
             },
         )
         .unwrap();
@@ -163,7 +163,7 @@ fn only_copies_of_the_directorys_keys_go() {
     store(found, "/etc/consigner/.former/sealing.key", KEY);
     store(found, "/etc/consigner/shared/master-2.key", "another");
 
-    let plan = world.plan(&directory, &options()).unwrap();
+    let plan = world.plan(&directory, &Options::default()).unwrap();
 
     let actions: Vec<_> = plan.steps.into_iter().map(|step| step.action).collect();
     assert_eq!(actions, [Action::Seal(1, copies.map(str::to_owned).into())]);
@@ -172,7 +172,7 @@ fn only_copies_of_the_directorys_keys_go() {
     );
 
     seal(&mut world.host("host1").found, "another");
-    assert!(world.plan(&directory, &options()).is_err());
+    assert!(world.plan(&directory, &Options::default()).is_err());
 }
 
 #[test]
