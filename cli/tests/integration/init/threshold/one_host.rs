@@ -33,10 +33,14 @@ fn start_nodes(cluster: &mut Cluster, line: &str) {
     for start in printed_commands(&said).filter(|line| line.starts_with("run ")) {
         let node = start.split('/').nth(1).unwrap();
         cluster.site.start(node);
-        let marker = cluster
-            .site
-            .path(&format!("cluster/{node}/data/initialized"));
-        eventually(node, || marker.exists().then_some(()));
+        let log = format!("{node}.log");
+        eventually(node, || {
+            cluster
+                .site
+                .read(&log)
+                .contains("node started")
+                .then_some(())
+        });
     }
 }
 
