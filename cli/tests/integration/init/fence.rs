@@ -306,14 +306,7 @@ fn a_restore_that_could_not_stop_the_lost_nodes_leaves_the_resume_to_the_operato
     for node in ["node4", "node5"] {
         assert_says(&cluster.site.ends(3, &restore), &[node]);
         start_restored(&mut cluster, node);
-        let log = format!("{node}.log");
-        eventually(node, || {
-            cluster
-                .site
-                .read(&log)
-                .contains("node started")
-                .then_some(())
-        });
+        cluster.site.until_started(node);
     }
 
     let site = &cluster.site;

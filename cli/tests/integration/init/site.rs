@@ -182,6 +182,14 @@ impl Site {
         &self.processes[name]
     }
 
+    /// Waits until the node that runs as `name` has logged its start.
+    pub fn until_started(&self, name: &str) {
+        let log = format!("{name}.log");
+        eventually(name, || {
+            self.read(&log).contains("node started").then_some(())
+        });
+    }
+
     pub fn has_ended(&mut self, name: &str) -> bool {
         self.processes
             .get_mut(name)

@@ -6,7 +6,7 @@ use super::{NO_KEYS_ELSEWHERE, Operator, Said};
 use crate::init::site::assert_says;
 use crate::init::threshold::life::printed_commands;
 use consigner_testkit::ports::reserve_nodes;
-use consigner_testkit::wait::{eventually, until};
+use consigner_testkit::wait::until;
 use std::collections::BTreeSet;
 
 /// The place of the new cluster's second node. The first takes over the first old host.
@@ -195,15 +195,7 @@ impl Blackout {
     }
 
     fn until_runs(&self, process: &str) {
-        let log = format!("{process}.log");
-        eventually(process, || {
-            self.operator
-                .cluster
-                .site
-                .read(&log)
-                .contains("node started")
-                .then_some(())
-        });
+        self.operator.cluster.site.until_started(process);
     }
 
     fn stop_attempt(&mut self) {

@@ -33,14 +33,7 @@ fn start_nodes(cluster: &mut Cluster, line: &str) {
     for start in printed_commands(&said).filter(|line| line.starts_with("run ")) {
         let node = start.split('/').nth(1).unwrap();
         cluster.site.start(node);
-        let log = format!("{node}.log");
-        eventually(node, || {
-            cluster
-                .site
-                .read(&log)
-                .contains("node started")
-                .then_some(())
-        });
+        cluster.site.until_started(node);
     }
 }
 
