@@ -6,10 +6,14 @@ use super::threshold::cluster::Cluster;
 use super::threshold::relay::{listen_as, pass_on};
 use crate::common::START;
 use bytes::Bytes;
+use consigner_base::time::now_ms;
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_keys::keyholder::shares::{KeyReport, Order, OrderAnswer};
 use consigner_net::{Peer, Response};
 use consigner_rules::PublicKey;
+use consigner_rules::primitives::OrderId;
+use consigner_rules::threshold::Stop;
+use consigner_rules::threshold::holder::Waivers;
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::ports::reserve_port;
 use consigner_wire::{HOLDERS_STOPPED, HolderList, path};
@@ -215,4 +219,16 @@ pub async fn post(node: &ClusterClient, route: &str, request: &impl serde::Seria
     retry(START, CallError::is_transient, || node.post(route, request))
         .await
         .unwrap()
+}
+
+/// The order with which another run would repeat `last` for `key` now.
+pub fn stop_again(key: PublicKey, last: Stop) -> Order {
+    Order::Stop {
+        stop: Stop {
+            id: OrderId([7; OrderId::LENGTH]),
+            at_ms: now_ms(),
+            ..last
+        },
+        keys: vec![(key, Waivers::default())],
+    }
 }

@@ -1,20 +1,15 @@
 //! A repair of gathered keys that fails, and is repeated. No keystore could make up for a key that it loses.
 
 use super::cluster::{Cluster, IMPORT};
-use crate::init::front::{Call, Front, Handling, error, post, reports_of};
-use consigner_base::time::now_ms;
+use crate::init::front::{Call, Front, Handling, error, post, reports_of, stop_again};
 use consigner_client::job::JobResult;
 use consigner_keys::DecryptPool;
-use consigner_keys::keyholder::shares::Order;
 use consigner_node::config::keyholder::Measurements;
 use consigner_operator_cluster::beacons::Justification;
 use consigner_operator_keys::gather::{BatchFile, Gathered, Gatherer};
 use consigner_operator_keys::import::{ImportRequest, Scope, Supply, import_gathered};
 use consigner_operator_keys::trust::Trust;
 use consigner_operator_keys::{Console, Event, Question};
-use consigner_rules::primitives::OrderId;
-use consigner_rules::threshold::Stop;
-use consigner_rules::threshold::holder::Waivers;
 use consigner_wire::path;
 use http::StatusCode;
 use std::num::NonZeroUsize;
@@ -111,14 +106,7 @@ async fn a_late_stop_is_void_after_the_repeated_repair(cluster: &Cluster, front:
     let key = cluster.keys()[0];
     let record = reports_of(&cluster.site, key).await.remove(0).record;
     assert!(record.share.is_some());
-    let late = Order::Stop {
-        stop: Stop {
-            id: OrderId([7; OrderId::LENGTH]),
-            at_ms: now_ms(),
-            ..record.last_stop.unwrap()
-        },
-        keys: vec![(key, Waivers::default())],
-    };
+    let late = stop_again(key, record.last_stop.unwrap());
 
     assert!(repair(cluster, gather(cluster), Flag::None).await);
     std::fs::remove_file(cluster.site.path(BATCH)).unwrap();

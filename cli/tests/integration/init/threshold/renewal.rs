@@ -2,15 +2,11 @@
 
 use super::cluster::Cluster;
 use crate::common::patiently;
-use crate::init::front::{post, reports_of};
+use crate::init::front::{post, reports_of, stop_again};
 use crate::init::site::assert_says;
-use consigner_base::time::now_ms;
 use consigner_dev::signing::Duty;
-use consigner_keys::keyholder::shares::Order;
 use consigner_rules::PublicKey;
-use consigner_rules::primitives::OrderId;
-use consigner_rules::threshold::Stop;
-use consigner_rules::threshold::holder::{Record, Waivers};
+use consigner_rules::threshold::holder::Record;
 use consigner_wire::path;
 use std::time::{Duration, Instant};
 
@@ -66,14 +62,7 @@ async fn a_repair_sets_a_floor_only_at_a_new_holder() {
 /// Only the first holder is stopped, so the others could sign at once.
 async fn a_message_waits_for_its_keys_batch(cluster: &Cluster, public_key: PublicKey) {
     let [record, ..] = records(cluster, public_key).await;
-    let order = Order::Stop {
-        stop: Stop {
-            id: OrderId([7; OrderId::LENGTH]),
-            at_ms: now_ms(),
-            ..record.last_stop.unwrap()
-        },
-        keys: vec![(public_key, Waivers::default())],
-    };
+    let order = stop_again(public_key, record.last_stop.unwrap());
     let began = Instant::now();
     post(&cluster.admin(), path::HOLDER, &order).await;
 
