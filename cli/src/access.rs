@@ -5,8 +5,8 @@ use crate::exit::CommandResult;
 use crate::output;
 use crate::stand_in::mode::Mode;
 use clap::Args;
-use consigner_client::ClusterClient;
 use consigner_client::job::usage;
+use consigner_client::{CheckedClient, ClusterClient};
 use consigner_dev::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::config::keyholder::Measurements;
@@ -61,13 +61,19 @@ impl AccessArgs {
     }
 
     /// A client with the operator's certificate.
-    pub fn admin_client(&self) -> CommandResult<ClusterClient> {
+    pub fn admin_client(&self) -> CommandResult<CheckedClient> {
         if let Some(deployment) = self.dev_deployment()? {
-            return Ok(deployment.admin()?);
+            return Ok(deployment.admin()?.into());
         }
 
         let (endpoints, tls) = self.endpoints_and_tls(true)?;
-        Ok(ClusterClient::new(endpoints, &tls, 1)?)
+        Ok(ClusterClient::new(endpoints, &tls, 1)?.into())
+    }
+
+    /// The client of a command that only shows what a node says, and changes nothing.
+    pub fn client_for_display(&self) -> CommandResult<ClusterClient> {
+        let client = self.admin_client()?;
+        Ok(client.unchecked("the answer is only shown"))
     }
 
     /// Whether a cluster is specified in any way, for commands that also work without one. An

@@ -34,6 +34,8 @@ gap was written.";
 
 pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
     let client = args.access.admin_client()?;
+    let client =
+        client.unchecked("only the leader writes the archive, and `archive verify` checks it");
     let report = archive::backfill(&client, args.accept_gap).await?;
 
     if !print_if_json(

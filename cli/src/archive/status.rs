@@ -39,7 +39,7 @@ struct NodeStatus {
 }
 
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
-    let client = args.access.admin_client()?;
+    let client = args.access.client_for_display()?;
     let replies = archive::views_of_all_nodes(&client).await;
     let exit = exit_code(&replies);
 

@@ -71,7 +71,7 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
 
     let mut live = None;
     if !args.offline && args.access.flags_specify_cluster() {
-        let client = args.access.admin_client()?;
+        let client = args.access.client_for_display()?;
         live = Some(LiveCluster::capture(client).await?);
     }
 

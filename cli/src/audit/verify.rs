@@ -104,7 +104,7 @@ async fn fetch_cluster_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchor
         return Ok(None);
     }
 
-    let client = args.access.admin_client()?;
+    let client = args.access.client_for_display()?;
     let hint = if has_no_endpoint_flag {
         "; use --offline to verify the logs without anchors"
     } else {

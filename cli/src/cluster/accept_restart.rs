@@ -60,6 +60,7 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
 /// restart. Falls back to the given endpoints if that node's URL is unknown.
 async fn client_of_node(args: &AcceptRestartArgs) -> CommandResult<ClusterClient> {
     let client = args.access.admin_client()?;
+    let client = client.unchecked("a node decides only about its own restart");
     let node = match args.access.dev_deployment()? {
         Some(deployment) => deployment
             .node(args.id)

@@ -7,7 +7,7 @@ use crate::output;
 use crate::progress::format_duration;
 use clap::Args;
 use consigner_base::time::format_ms;
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_operator_cluster::members::{create_join_token, revoke_join_token};
 use consigner_wire::{Data, JoinTokenEntry, NewJoinToken, path};
 use serde_json::json;
@@ -67,7 +67,8 @@ pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
         });
     }
 
-    let tokens: Data<JoinTokenEntry> = client.get(path::JOIN_TOKENS).await?;
+    let node = args.access.client_for_display()?;
+    let tokens: Data<JoinTokenEntry> = node.get(path::JOIN_TOKENS).await?;
     if !args.access.print_if_json(&tokens) {
         output::print_table(
             &["TOKEN", "NODE", "STATE", "ENDS"],
@@ -77,7 +78,7 @@ pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> CommandResult {
+async fn create(args: &JoinTokenArgs, client: &CheckedClient, node: u64) -> CommandResult {
     let created = create_join_token(client, node, args.expires, args.to.as_deref()).await?;
     let NewJoinToken {
         id,

@@ -11,7 +11,7 @@ use consigner_base::error::one_line;
 use consigner_base::time;
 use consigner_client::admin::{self, Endpoint};
 use consigner_client::job::failed;
-use consigner_client::{CallError, ClusterClient};
+use consigner_client::{CallError, CheckedClient};
 use consigner_operator_cluster::health::{
     POLL_INTERVAL, Status, fetch_overview, is_healthy, poll_until_healthy,
 };
@@ -134,7 +134,7 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
 }
 
 /// Refreshes the status until ctrl-c. A failed request is displayed and does not end the loop.
-async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
+async fn watch(args: &StatusArgs, client: &CheckedClient) -> CommandResult {
     let is_terminal = std::io::stdout().is_terminal();
     let refresh = async {
         let mut tick = tokio::time::interval(POLL_INTERVAL);

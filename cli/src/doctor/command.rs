@@ -76,7 +76,7 @@ async fn fetch_verdict(args: &DoctorArgs) -> Option<String> {
         return None;
     }
 
-    let client = args.access.admin_client().ok()?;
+    let client = args.access.client_for_display().ok()?;
     let endpoints = admin::endpoints(&client).await;
     let (_, facts) = admin::overview(&client, &endpoints).await.ok()?;
     Some(overview::render_verdict(&facts))
@@ -104,7 +104,7 @@ async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
         ));
     }
 
-    let client = args.access.admin_client()?;
+    let client = args.access.client_for_display()?;
     let expected = args.enclave.measurements(&args.access)?;
     match args.access.dir.as_ref().zip(args.access.dev_deployment()?) {
         Some((dir, deployment)) => {

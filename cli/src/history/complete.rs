@@ -4,7 +4,7 @@
 use super::exporter::Exporter;
 use consigner_base::bail;
 use consigner_base::error::Result;
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_operator_keys::history::maxima::{parse_field, parse_file, parse_root};
 use std::path::Path;
@@ -38,7 +38,7 @@ impl ExportSummary {
 
 /// Writes all records that one node has, and the maxima that cover the rest.
 pub(super) async fn export(
-    client: &ClusterClient,
+    client: &CheckedClient,
     selection: &KeySelection,
     to: Option<&Path>,
 ) -> Result<ExportSummary> {

@@ -52,7 +52,7 @@ pub(super) async fn main(args: &ExplainArgs) -> CommandResult {
         args.pubkey
     );
 
-    let report: DutyReport = query_responsive_node(&args.access.admin_client()?, &path)
+    let report: DutyReport = query_responsive_node(&args.access.client_for_display()?, &path)
         .await
         .map_err(with_advice)?
         .json()?;

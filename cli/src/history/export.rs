@@ -9,7 +9,7 @@ use crate::exit::{CommandResult, Exit};
 use crate::{doubts, output};
 use clap::Args;
 use consigner_base::error::{Context as _, Result};
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_client::job::usage;
 use serde_json::json;
@@ -62,7 +62,7 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
 }
 
 async fn export_minimal(
-    client: &ClusterClient,
+    client: &CheckedClient,
     selection: &KeySelection,
     to: Option<&Path>,
 ) -> Result<ExportSummary> {

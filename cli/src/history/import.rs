@@ -9,7 +9,7 @@ use crate::exit::CommandResult;
 use crate::{doubts, output};
 use clap::Args;
 use consigner_client::cross_check::{Checked, history};
-use consigner_client::{CallError, ClusterClient};
+use consigner_client::{CallError, CheckedClient};
 use consigner_operator_keys::history::read_histories;
 use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
 use consigner_wire::{Data, ImportedHistory};
@@ -98,7 +98,7 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
 
 /// Sends the file, or its reduced form if it is too large for the node.
 async fn upload(
-    client: &ClusterClient,
+    client: &CheckedClient,
     file: &Interchange,
     allow_future: bool,
 ) -> Result<Checked<Data<ImportedHistory>>, CallError> {

@@ -1,7 +1,7 @@
 //! Prints watermarks and floors.
 
 use crate::output;
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_wire::{HighMark, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks};
 use std::collections::BTreeMap;
@@ -59,14 +59,14 @@ pub(crate) fn floor_note(validators: usize, when: &str) -> String {
 
 /// Prints a note about any floors included in an export. Failures are ignored, because the export
 /// is complete without the note.
-pub(crate) async fn report_floors(client: &ClusterClient, selection: &KeySelection) {
+pub(crate) async fn report_floors(client: &CheckedClient, selection: &KeySelection) {
     if let Ok(watermarks) = history::watermarks(client, selection).await {
         floor_notes(&watermarks.despite_doubts("it is only a note"))
             .for_each(|note| output::stderr_line(&note));
     }
 }
 
-pub(super) fn note_limit_of_high_watermark(client: &ClusterClient) {
+pub(super) fn note_limit_of_high_watermark(client: &CheckedClient) {
     if client.has_threshold_keys() {
         output::stderr_line(
             "warning: only the log has a high watermark, so it stops no intruder. Run `consigner keys \

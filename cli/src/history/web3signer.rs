@@ -15,7 +15,7 @@ use crate::{doubts, output};
 use clap::Args;
 use consigner_base::bail;
 use consigner_base::error::Result;
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_client::cross_check::Checked;
 use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_client::job::usage;
@@ -126,7 +126,7 @@ pub(super) async fn main(
     access: &AccessArgs,
     args: &DbArgs,
     adoption_requested: bool,
-    client: &ClusterClient,
+    client: &CheckedClient,
 ) -> CommandResult {
     let records = web3signer::read(&args.database()?).await?;
     let warnings = import_warnings(&records);
@@ -194,7 +194,7 @@ fn import_warnings(records: &SignerRecords) -> Vec<String> {
 /// Uses the same API call as a file import, so that authorization, auditing and the check of the
 /// genesis validators root are the same.
 async fn import(
-    client: &ClusterClient,
+    client: &CheckedClient,
     records: &SignerRecords,
 ) -> Result<Checked<Data<ImportedHistory>>> {
     let checked = match &records.genesis_validators_root {
@@ -263,7 +263,7 @@ fn not_imported(pubkey: &str, status: &str, message: &str) -> ImportedHistory {
 /// Adopts Web3Signer's high watermark. For epoch and slot separately, the lower of Web3Signer's and
 /// the cluster's value is used.
 async fn adopt_high_watermark(
-    client: &ClusterClient,
+    client: &CheckedClient,
     mut limit: HighWatermark,
     adoption_requested: bool,
 ) -> Result<HighMark> {

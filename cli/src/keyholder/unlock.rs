@@ -76,6 +76,7 @@ pub(super) async fn main(args: UnlockArgs) -> CommandResult {
     crate::keys::harden_or_warn();
     let trust = args.enclave.trust(&args.access)?;
     let client = args.access.admin_client()?;
+    let client = client.unchecked("each keyholder gives its own evidence");
     let key = MasterKey::from_key_file(&args.key_file)
         .map_err(|source| usage(format!("--key-file: {}", one_line(&source))))?;
 

@@ -5,7 +5,6 @@ use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::records::parse_time_or_age;
 use consigner_base::time::now_ms;
-use consigner_client::ClusterClient;
 use consigner_client::keys::{self, IdleFor};
 use consigner_wire::{IdleReason, IdleReport, IdleValidator};
 
@@ -40,12 +39,8 @@ pub(super) fn parse_idle_for(text: &str) -> Result<IdleFor, String> {
     })
 }
 
-pub(super) async fn main(
-    access: &AccessArgs,
-    client: &ClusterClient,
-    idle_for: IdleFor,
-) -> CommandResult {
-    let report = keys::idle(client, idle_for).await?;
+pub(super) async fn main(access: &AccessArgs, idle_for: IdleFor) -> CommandResult {
+    let report = keys::idle(&access.client_for_display()?, idle_for).await?;
     if !access.print_if_json(&report) {
         print_report(&report);
     }

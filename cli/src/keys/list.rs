@@ -34,12 +34,11 @@ Exit codes: 0 all endpoints answered, 1 none did, 3 some did, a holder did not o
 the hosts disagree. With --idle: 0 answered, whether or not any validator is idle; 1 no answer.";
 
 pub(super) async fn main(args: &ListArgs) -> CommandResult {
-    let client = args.access.admin_client()?;
     if let Some(idle_for) = args.idle {
-        return idle::main(&args.access, &client, idle_for).await;
+        return idle::main(&args.access, idle_for).await;
     }
 
-    let listing = KeyList::fetch(&client).await;
+    let listing = KeyList::fetch(&args.access.admin_client()?).await;
     let failed = listing
         .endpoints
         .iter()

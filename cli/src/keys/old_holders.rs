@@ -1,7 +1,7 @@
 //! The way out for threshold keys that have lost too many of their holders.
 
 use clap::Args;
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 
 #[derive(Debug, Args)]
 pub(super) struct OldHoldersArgs {
@@ -12,7 +12,7 @@ pub(super) struct OldHoldersArgs {
 }
 
 impl OldHoldersArgs {
-    pub(super) fn apply_to(&self, client: ClusterClient) -> ClusterClient {
+    pub(super) fn apply_to(&self, client: CheckedClient) -> CheckedClient {
         client.with_old_holders_stopped(self.old_holders_stopped)
     }
 }

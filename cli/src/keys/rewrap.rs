@@ -6,7 +6,6 @@ use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use consigner_client::keys;
 use consigner_node::config::keys::TABLE;
 use consigner_operator_keys::rewrap::{RewrapReport, RewrapTerms, rewrap};
 use consigner_wire::RemovedDataKey;
@@ -43,7 +42,7 @@ are left, or a member failed to erase.";
 pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
     let client = args.access.admin_client()?;
     if let Some(dir) = args.access.init_directory() {
-        consigner_directory::check_master_key_has_arrived(&dir, &keys::data_keys(&client).await?)?;
+        consigner_directory::check_master_key_has_arrived(&dir, &client).await?;
     }
     let mut report = RewrapReport::default();
     let terms = RewrapTerms {

@@ -5,9 +5,8 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::{ArgGroup, Args};
-use consigner_base::error::Context as _;
 use consigner_client::job::{failed, usage};
-use consigner_client::{ClusterClient, QUICK_TIMEOUT, cross_check};
+use consigner_client::{CheckedClient, QUICK_TIMEOUT, cross_check};
 use consigner_directory::retired::Retired;
 use consigner_operator_cluster::policy::read;
 use consigner_rules::Policy;
@@ -73,6 +72,7 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
     // another node would mistake this change for somebody else's.
     let (node, planned) = client
         .first_to_answer(async |node| {
+            let node = node.unchecked("the changes are only shown, and the result is confirmed");
             node.post_within(path::POLICY_APPLY, &dry_run_request, QUICK_TIMEOUT)
                 .await
         })
@@ -94,10 +94,7 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
             replaces: Some(args.replaces.unwrap_or(planned.version)),
             ..dry_run_request
         };
-        let applied = node.post(path::POLICY_APPLY, &request).await?;
-        let confirmed = cross_check::confirm_policy(&node, &request.policy).await;
-        confirmed.context("the policy may not be in force")?;
-        applied
+        consigner_operator_cluster::policy::apply(&node, &request).await?
     };
 
     let report = json!({"version": version, "dry_run": args.dry_run, "changes": changes, "warnings": warnings});
@@ -136,12 +133,14 @@ fn check_admits_no_retired(
 /// Applies `edits` to the cluster's current policy. Returns a dry-run request for the result, and
 /// the warnings that the policy already had before the edits.
 async fn request_for_edits(
-    client: &ClusterClient,
+    client: &CheckedClient,
     edits: &Edits,
 ) -> CommandResult<(ApplyPolicy, Vec<String>)> {
-    let CurrentPolicy {
-        version, policy, ..
-    } = client.get(path::POLICY).await?;
+    let current = cross_check::read(client, async |node| {
+        let current: CurrentPolicy = node.get(path::POLICY).await?;
+        Ok((current.version, current.policy))
+    });
+    let (version, policy) = current.await?.certain()?;
 
     let document = policy.ok_or_else(|| {
         failed("the cluster has no policy to change: apply a document first (docs/reference/access.md#policy)")

@@ -65,7 +65,7 @@ pub(super) async fn main(args: CheckArgs) -> CommandResult {
     };
 
     let checked = access
-        .admin_client()?
+        .client_for_display()?
         .post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT)
         .await?;
 

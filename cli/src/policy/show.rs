@@ -21,7 +21,7 @@ const EXAMPLES: &str = "Examples:
 Prints the policy from the first node that answers, in canonical form: the original's comments are lost.";
 
 pub(super) async fn main(args: &ShowArgs) -> CommandResult {
-    let current = args.access.admin_client()?.get(path::POLICY).await?;
+    let current = args.access.client_for_display()?.get(path::POLICY).await?;
     if !args.access.print_if_json(&current) {
         print_policy(&current);
     }

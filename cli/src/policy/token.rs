@@ -10,6 +10,7 @@ use consigner_api::TOKEN_LIFE_MAX;
 use consigner_base::durable;
 use consigner_base::error::{Context as _, one_line};
 use consigner_base::time::{format_ms, now_ms};
+use consigner_client::cross_check::{self, Checked};
 use consigner_client::job::usage;
 use consigner_wire::{
     CreateToken, CurrentPolicy, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, path,
@@ -126,6 +127,7 @@ async fn create(args: &CreateArgs) -> CommandResult {
     }
 
     let client = args.access.admin_client()?;
+    let client = client.unchecked("a false token admits nobody");
     // Send the request to a single node: if the response were lost, failing over to another node
     // would create a second token.
     let (node, _) = client
@@ -171,7 +173,7 @@ async fn create(args: &CreateArgs) -> CommandResult {
 }
 
 async fn list(args: &ListArgs) -> CommandResult {
-    let tokens: Data<TokenEntry> = args.access.admin_client()?.get(path::TOKENS).await?;
+    let tokens: Data<TokenEntry> = args.access.client_for_display()?.get(path::TOKENS).await?;
     if !args.access.print_if_json(&tokens) {
         output::print_table(
             &["ID", "NAME", "ROLES", "ENDS"],
@@ -215,10 +217,9 @@ async fn revoke(args: &RevokeArgs) -> CommandResult {
     let mut failed = 0;
 
     for id in &args.ids {
-        let (id, status, message) = match client
-            .post(path::TOKENS_REVOKE, &RevokeToken { id: id.clone() })
-            .await
-        {
+        let request = RevokeToken { id: id.clone() };
+        let revoked = cross_check::post(&client, path::TOKENS_REVOKE, &request).await;
+        let (id, status, message) = match revoked.and_then(Checked::certain) {
             Ok(TokenRevoked { id, status, .. }) => (id, status, None),
             Err(error) => (id.clone(), "error".to_owned(), Some(one_line(&error))),
         };

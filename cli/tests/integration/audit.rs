@@ -57,7 +57,7 @@ async fn ask_everything(
         panic!("not refused")
     };
 
-    let deleted = keys::delete(admin, &[key]).await.unwrap();
+    let deleted = keys::delete(&admin.clone().into(), &[key]).await.unwrap();
     assert_eq!(deleted.data.len(), 1);
 
     let shown: Value = admin

@@ -450,7 +450,9 @@ async fn all_vote(admin: &ClusterClient) {
 async fn no_history_is_handed_out(admin: &ClusterClient) {
     let exported = consigner_client::admin::export(admin).await;
     // A key that is not here, so that the drill keeps its own.
-    let deleted = consigner_client::keys::delete(admin, &[interop_secret(9).public_key()]).await;
+    let deleted =
+        consigner_client::keys::delete(&admin.clone().into(), &[interop_secret(9).public_key()])
+            .await;
 
     for refused in [exported.err(), deleted.err()] {
         let reason = refused.unwrap().to_string();

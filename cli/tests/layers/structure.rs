@@ -1,5 +1,5 @@
-//! The shape of the source: no import cycles between files, no test doubles in product code, no
-//! `Cluster` below the top layer of `raft`, and no single node's answer in a decision about keys.
+//! The shape of the source: no import cycles between files, no test doubles in product code, and no
+//! `Cluster` below the top layer of `raft`.
 
 use super::{crates, metadata};
 use std::collections::{BTreeMap, BTreeSet};
@@ -252,96 +252,6 @@ fn only_the_top_layer_of_raft_names_the_cluster() {
     assert!(
         modules.is_empty(),
         "pass these the handles that they need: {modules:#?}"
-    );
-}
-
-/// The modules that decide about keys, with their submodules.
-const DECIDING: &[&str] = &[
-    "cli::beacon",
-    "cli::cluster::backup",
-    "cli::history",
-    "cli::keys",
-    "operator-cluster::beacons",
-    "operator-cluster::health::holders",
-    "operator-cluster::members::holders",
-    "operator-cluster::resume",
-    "operator-keys",
-    "restore::act",
-];
-
-/// Those among them that ask one node, and why that lets no key sign.
-const ASKING_ONE_NODE: &[&str] = &[
-    // It shows each node's records under that node's name.
-    "cli::history::explain",
-    // Each holder signs only the exits of its own list.
-    "cli::keys::exit::cluster",
-    // It only reports when the listed keys have last attested.
-    "cli::keys::idle",
-    // It checks that the directory's new master key has reached the nodes.
-    "cli::keys::rewrap",
-    // Only with whole keys, for the time.
-    "operator-cluster::beacons::chain",
-    // It changes how each host seals what it has.
-    "operator-keys::rewrap",
-];
-
-/// The functions of the client's `keys` that go to all holders.
-const JOINT_CALLS: &[&str] = &["delete", "import", "objections", "stop_holders"];
-
-fn asks_one_node(code: &str) -> bool {
-    let is_single = |path: &String| {
-        let path = path.trim_start_matches("consigner_client::");
-        let path = path.trim_start_matches("consigner_wire::");
-        match path.split_once("::").unwrap_or((path, "")) {
-            ("admin" | "holders" | "members" | "records", _) => true,
-            ("keys", name) => {
-                name.starts_with(char::is_lowercase)
-                    && name != "self"
-                    && !JOINT_CALLS.contains(&name)
-            }
-            ("path", name) => name.starts_with(char::is_uppercase) && name == name.to_uppercase(),
-            _ => false,
-        }
-    };
-    paths(code).iter().any(is_single) || code.contains(".holders()") || code.contains("\"/admin/")
-}
-
-#[test]
-fn a_call_to_one_node_is_found_in_every_form() {
-    for (code, is_found) in [
-        ("use consigner_client::{CallError, admin};", true),
-        ("use consigner_client::records::{self, KeySelection};", true),
-        ("keys::list(&client)", true),
-        ("client.get(path::KEYS)", true),
-        ("client.get(\"/admin/v1/keys\")", true),
-        ("client.holders()", true),
-        ("use consigner_client::keys::{self, ImportTerms};", false),
-        ("keys::delete(&client, &keys)", false),
-        ("use crate::keys::list; use std::path::Path;", false),
-    ] {
-        assert_eq!(asks_one_node(code), is_found, "{code}");
-    }
-}
-
-#[test]
-fn jobs_that_decide_about_keys_see_only_cross_checked_answers() {
-    let is_deciding = |module: &Module| {
-        (1..=module.len()).any(|length| DECIDING.contains(&module[..length].join("::").as_str()))
-    };
-    let sources = sources();
-    for name in DECIDING {
-        let module: Vec<_> = name.split("::").map(str::to_owned).collect();
-        assert!(sources.contains_key(&module), "{name} has moved");
-    }
-
-    let asking = sources
-        .iter()
-        .filter(|(module, code)| is_deciding(module) && asks_one_node(code))
-        .map(|(module, _)| module.join("::"));
-    assert_eq!(
-        asking.into_iter().collect::<Vec<_>>(),
-        ASKING_ONE_NODE,
-        "ask through consigner_client::cross_check"
     );
 }
 

@@ -218,7 +218,15 @@ impl Temporary {
 
             // An election fails single keys too, and not only the whole call.
             let import = || async {
-                check_imported(&keys::import(admin, &secrets, None, ImportTerms::default()).await?)
+                check_imported(
+                    &keys::import(
+                        &admin.clone().into(),
+                        &secrets,
+                        None,
+                        ImportTerms::default(),
+                    )
+                    .await?,
+                )
             };
             retry(TIMEOUT, |_| true, import).await?;
         }

@@ -94,7 +94,7 @@ async fn deal_missing(
     secrets: &BTreeMap<PublicKey, SecretKey>,
 ) -> std::result::Result<Vec<KeyStatus>, CallError> {
     let named: Vec<_> = secrets.keys().copied().collect();
-    let view = View::fetch(admin, &named).await?;
+    let view = View::fetch(&admin.clone().into(), &named).await?;
     let nodes = view.hosts().len();
     view.require_holders(nodes)?;
     view.pass_on_deletions().await?;
@@ -113,7 +113,13 @@ async fn deal_missing(
         missing.len(),
         threshold(nodes)
     ));
-    keys::import(admin, &missing, None, ImportTerms::default()).await
+    keys::import(
+        &admin.clone().into(),
+        &missing,
+        None,
+        ImportTerms::default(),
+    )
+    .await
 }
 
 async fn listed_keys(admin: &ClusterClient) -> std::result::Result<BTreeSet<PublicKey>, CallError> {

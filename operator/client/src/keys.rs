@@ -2,7 +2,7 @@
 //! and deletions go through the holders, because the log has no secret of such a key.
 
 use super::keyholder::post_parcels;
-use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
+use super::{Answer, CallError, CheckedClient, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use bytes::Bytes;
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::{Parcel, Recipient};
@@ -92,7 +92,7 @@ impl ImportTerms<'_> {
 ///
 /// After an error it is unknown which keys were imported; the call may be repeated.
 pub async fn import(
-    client: &ClusterClient,
+    CheckedClient { inner: client }: &CheckedClient,
     secrets: &[&SecretKey],
     recipient: Option<&Recipient>,
     terms: ImportTerms<'_>,
@@ -162,7 +162,7 @@ fn encrypt(secrets: &[&SecretKey], recipient: &Recipient) -> Result<EncryptedKey
 
 /// The keys that an import on these terms would refuse, with the reasons. Changes nothing.
 pub async fn objections(
-    client: &ClusterClient,
+    CheckedClient { inner: client }: &CheckedClient,
     keys: &[PublicKey],
     terms: ImportTerms<'_>,
 ) -> Result<Vec<KeyStatus>, CallError> {
@@ -245,7 +245,7 @@ fn import_body(secrets: &[&SecretKey], terms: ImportTerms<'_>) -> Bytes {
 /// Deletes keys on all nodes; one answer per key, in order. A repeated call returns the history
 /// again.
 pub async fn delete(
-    client: &ClusterClient,
+    CheckedClient { inner: client }: &CheckedClient,
     public_keys: &[PublicKey],
 ) -> Result<Deletion, CallError> {
     match client.holders()? {
@@ -257,7 +257,7 @@ pub async fn delete(
 /// Stops these keys at their holders, which is the part of a deletion that works without the log. With
 /// whole keys, does nothing.
 pub async fn stop_holders(
-    client: &ClusterClient,
+    CheckedClient { inner: client }: &CheckedClient,
     public_keys: &[PublicKey],
 ) -> Result<(), CallError> {
     match client.holders()? {

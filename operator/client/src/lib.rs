@@ -1,10 +1,12 @@
 //! The operator's client of one cluster's admin API, over mutual TLS.
 //!
 //! Any node may be down or out of date, so [`ClusterClient`] tries its endpoints in turn. With threshold
-//! keys, any one host may also lie, so [`cross_check`] compares the answers of several.
+//! keys, any one host may also lie, so jobs get a [`CheckedClient`], and [`cross_check`] compares the answers of
+//! several.
 
 pub mod admin;
 pub mod archive;
+mod checked_client;
 pub mod cross_check;
 mod failover;
 pub mod holders;
@@ -15,6 +17,8 @@ pub mod members;
 pub mod records;
 #[cfg(test)]
 mod tests;
+
+pub use checked_client::CheckedClient;
 
 use bytes::Bytes;
 use consigner_base::error::one_line;
@@ -224,19 +228,6 @@ impl ClusterClient {
     pub fn following_redirects(mut self, follow: bool) -> Self {
         self.http = self.http.follow_redirects(follow);
         self
-    }
-
-    /// Whether the operator vouches that all holders that are no longer listed are stopped for good
-    /// (default: not).
-    #[must_use]
-    pub const fn with_old_holders_stopped(mut self, are_stopped: bool) -> Self {
-        self.are_old_holders_stopped = are_stopped;
-        self
-    }
-
-    /// What [`Self::with_old_holders_stopped`] has set.
-    pub const fn are_old_holders_stopped(&self) -> bool {
-        self.are_old_holders_stopped
     }
 
     /// Whether the certificate is marked for threshold keys.

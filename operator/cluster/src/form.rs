@@ -4,13 +4,18 @@
 
 use crate::policy::FirstPolicy;
 use crate::{Notice, Notify};
-use consigner_base::error::one_line;
+use consigner_base::error::{Context as _, one_line};
 use consigner_client::job::{JobError, JobResult, failed, usage};
-use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, admin, retry};
+use consigner_client::{
+    CallError, CheckedClient, ClusterClient, QUICK_TIMEOUT, admin, cross_check, retry,
+};
 use consigner_wire::{ClusterInitialised, ClusterStatus, InitMember, MemberStatus, path};
 use http::StatusCode;
 use std::cell::RefCell;
 use std::time::Duration;
+
+/// How long a new cluster may take to elect a leader, and so to reach a second node.
+const ELECTION_TIME: Duration = Duration::from_secs(30);
 
 pub struct FormRequest {
     pub members: Vec<InitMember>,
@@ -31,7 +36,7 @@ pub struct Formed {
 }
 
 pub async fn form(
-    client: &ClusterClient,
+    checked: &CheckedClient,
     request: &FormRequest,
     notify: Notify<'_>,
 ) -> JobResult<Formed> {
@@ -40,6 +45,8 @@ pub async fn form(
         return Err(usage(NO_MEMBERS));
     }
 
+    let client =
+        &checked.unchecked("any node's word prevents forming, and the result is confirmed");
     let outcome = match request.wait {
         _ if request.policy.is_none() && !request.may_lack_policy => {
             find_without_forming(request.wait, client, members).await?
@@ -63,8 +70,13 @@ pub async fn form(
         }
     };
 
+    let has_members = |status: &ClusterStatus| find_non_member(status, members).is_none();
+    let confirm = || cross_check::confirm_status(checked, has_members);
+    let confirmed = retry(ELECTION_TIME, |_| true, confirm).await;
+    confirmed.context("the cluster may not be formed")?;
+
     if let Some(policy) = &request.policy {
-        policy.apply(client, is_in_use, notify).await?;
+        policy.apply(checked, is_in_use, notify).await?;
     }
     Ok(Formed { cluster, is_new })
 }
@@ -242,10 +254,7 @@ async fn check_existing_cluster(
     }
 
     let ids: Vec<u64> = status.nodes.iter().map(|node| node.id).collect();
-    if let Some(non_member) = members
-        .iter()
-        .find(|member| !status.nodes.iter().any(|node| is_member(node, member)))
-    {
+    if let Some(non_member) = find_non_member(status, members) {
         return Err(failed(format!(
             "{url} already belongs to an initialised cluster of the nodes {ids:?}, and {} at {} \
              is not among them. No new cluster was formed; `consigner cluster add` adds a node",
@@ -270,6 +279,15 @@ async fn check_existing_cluster(
         cluster_id,
         members: ids,
     })
+}
+
+fn find_non_member<'a>(
+    status: &ClusterStatus,
+    members: &'a [InitMember],
+) -> Option<&'a InitMember> {
+    members
+        .iter()
+        .find(|member| !status.nodes.iter().any(|node| is_member(node, member)))
 }
 
 /// Matches by name and address, because a replacement node has a new ID. For a node that is down,

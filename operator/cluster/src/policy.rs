@@ -1,11 +1,12 @@
 //! Reads a policy document, and gives a new cluster its first one.
 
 use crate::{Notice, Notify};
-use consigner_base::error::one_line;
+use consigner_base::error::{Context as _, Error, one_line};
 use consigner_base::file::{read as read_file, read_stream};
 use consigner_base::text;
+use consigner_client::cross_check::{self, Checked};
 use consigner_client::job::{JobResult, failed, usage};
-use consigner_client::{CallError, ClusterClient, admin, retry};
+use consigner_client::{CallError, CheckedClient, ClusterClient, QUICK_TIMEOUT, admin, retry};
 use consigner_keys::generate::Address;
 use consigner_node::report::no_break_space_hint;
 use consigner_rules::command::RULES_WITH_BACKUP_RIGHT;
@@ -37,16 +38,22 @@ impl FirstPolicy {
     /// (`is_in_use`) is left unchanged too, so that its clients keep their access.
     pub async fn apply(
         &self,
-        client: &ClusterClient,
+        client: &CheckedClient,
         is_in_use: bool,
         notify: Notify<'_>,
     ) -> JobResult<()> {
-        let applied = retry(APPLY_TIMEOUT, CallError::is_transient, || {
-            self.try_to_apply(client, is_in_use, notify)
-        })
-        .await;
+        let apply = async |node: &ClusterClient| {
+            retry(APPLY_TIMEOUT, CallError::is_transient, || {
+                self.try_to_apply(node, is_in_use, notify)
+            })
+            .await
+        };
+        let has_policy = async |node: &ClusterClient, (): &()| {
+            Ok(is_in_use || version_without_policy(node).await?.is_none())
+        };
+        let applied = cross_check::call(client, apply, has_policy).await;
 
-        applied.map_err(|error| {
+        applied.and_then(Checked::certain).map_err(|error| {
             failed(format!(
                 "the cluster is formed, but its policy was not applied: {}. Run `consigner policy apply {}`",
                 one_line(&error),
@@ -61,20 +68,8 @@ impl FirstPolicy {
         is_in_use: bool,
         notify: Notify<'_>,
     ) -> Result<(), CallError> {
-        let version = match client.get(path::POLICY).await {
-            Ok(CurrentPolicy {
-                policy: None,
-                version,
-                ..
-            }) => version,
-            // Without a policy an administrator may do everything, so a refusal also means that
-            // there is one.
-            Ok(_)
-            | Err(CallError::Status {
-                status: StatusCode::FORBIDDEN,
-                ..
-            }) => return Ok(()),
-            Err(error) => return Err(error),
+        let Some(version) = version_without_policy(client).await? else {
+            return Ok(());
         };
 
         if is_in_use {
@@ -116,14 +111,42 @@ impl FirstPolicy {
     }
 }
 
+/// The version that a first policy replaces, or `None` if there is a policy.
+async fn version_without_policy(node: &ClusterClient) -> Result<Option<u64>, CallError> {
+    match node.get::<CurrentPolicy>(path::POLICY).await {
+        Ok(current) => Ok(current.policy.is_none().then_some(current.version)),
+        // Without a policy an administrator may do everything, so a refusal also means that there is one.
+        Err(error) if error.is_forbidden() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 /// Applies `document`, and so replaces whatever policy the cluster has.
-pub async fn replace(client: &ClusterClient, document: String) -> Result<PolicyApplied, CallError> {
+pub async fn replace(client: &CheckedClient, document: String) -> Result<PolicyApplied, Error> {
     let request = ApplyPolicy {
         policy: document,
         dry_run: false,
         replaces: None,
     };
-    client.post(path::POLICY_APPLY, &request).await
+    apply(client, &request).await
+}
+
+/// Makes the `request`. With threshold keys, fails unless two nodes then have its document as their policy.
+pub async fn apply(client: &CheckedClient, request: &ApplyPolicy) -> Result<PolicyApplied, Error> {
+    // A dry run needs no other permission than the change itself.
+    let dry_run = ApplyPolicy {
+        policy: request.policy.clone(),
+        dry_run: true,
+        replaces: None,
+    };
+    let post = async |node: &ClusterClient| node.post(path::POLICY_APPLY, request).await;
+    let applied = cross_check::call(client, post, async |node, _| {
+        let planned = node.post_within(path::POLICY_APPLY, &dry_run, QUICK_TIMEOUT);
+        let PolicyApplied { changes, .. } = planned.await?;
+        Ok(changes.is_empty())
+    });
+    let applied = applied.await?.certain();
+    applied.context("the policy may not be in force")
 }
 
 /// Replaces the permission for backups with `admin.cluster` if the rules version is below [`RULES_WITH_BACKUP_RIGHT`].

@@ -4,7 +4,7 @@
 use crate::beacons::{Beacons, Justification};
 use crate::{Notice, Notify};
 use consigner_base::error::{Context as _, Result, one_line};
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_client::cross_check::resume::{self as floors, FloorRequest, Outcome};
 use consigner_client::cross_check::{self, View};
 use consigner_client::job::{JobResult, failed};
@@ -58,7 +58,7 @@ impl Resumption {
 }
 
 pub async fn resume(
-    client: &ClusterClient,
+    client: &CheckedClient,
     request: &ResumeRequest,
     notify: Notify<'_>,
 ) -> JobResult<Resumption> {
@@ -82,6 +82,7 @@ pub async fn resume(
 
     if is_due(client, intent.holds_call()).await? {
         let resumed = floors::change_holds(client, request.no_other_signer).await?;
+        let resumed = resumed.certain().context("the holds may be as they were")?;
         if !intent.changes_floors() {
             return Ok(Resumption::Holds(resumed));
         }
@@ -110,7 +111,7 @@ pub async fn resume(
     })
 }
 
-async fn is_due(client: &ClusterClient, call: HoldsCall) -> JobResult<bool> {
+async fn is_due(client: &CheckedClient, call: HoldsCall) -> JobResult<bool> {
     if !matches!(call, HoldsCall::IfBlocked { .. }) {
         return Ok(call == HoldsCall::Yes);
     }
@@ -156,7 +157,7 @@ async fn floor_request(
     })
 }
 
-async fn signs(client: &ClusterClient) -> JobResult<bool> {
+async fn signs(client: &CheckedClient) -> JobResult<bool> {
     let is_ready = |status: &ClusterStatus| ClusterHealth::of(status).ready_count() > 0;
     Ok(cross_check::status_fact(client, is_ready)
         .await?
@@ -167,7 +168,7 @@ async fn signs(client: &ClusterClient) -> JobResult<bool> {
 /// Checks the holders after their floors were corrected. Fails with the reason if one does not answer, or if
 /// floors still refuse the attestations of a key.
 async fn check_holders(
-    client: &ClusterClient,
+    client: &CheckedClient,
     notify: Notify<'_>,
 ) -> std::result::Result<(), String> {
     let view = View::fetch(client, &[])

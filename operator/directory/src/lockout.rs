@@ -7,8 +7,9 @@ use crate::texts;
 use crate::warning::{Warn, Warning};
 use consigner_api::ClientPolicy;
 use consigner_base::error::one_line;
+use consigner_client::cross_check::{self, Checked};
 use consigner_client::job::{JobError, JobResult, usage};
-use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT};
+use consigner_client::{CallError, CheckedClient, ClusterClient, QUICK_TIMEOUT};
 use consigner_net::{ClientTls, HostAllowlist};
 use consigner_node::config::profile::Profile;
 use consigner_wire::{CheckPolicy, CurrentPolicy, PolicyChecked, path};
@@ -74,11 +75,10 @@ fn missing_entry_error(key: &str, entry: &str) -> JobError {
 pub async fn check_policy_exists(plan: &Plan, dir: &Path, warn: Warn<'_>) -> JobResult<()> {
     let client = admin_client(plan, plan.first_admin(), dir)?;
 
-    match client.get(path::POLICY).await {
-        Ok(CurrentPolicy {
-            policy: Some(_), ..
-        }) => Ok(()),
-        Ok(CurrentPolicy { policy: None, .. }) => Err(usage(format!(
+    let has_policy = cross_check::read(&client, has_policy).await;
+    match has_policy.and_then(Checked::certain) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(usage(format!(
             "api.clients in {SETTINGS_FILE} delegates client access to the policy, but the \
              cluster has no policy, so all signing would stop. Run `consigner policy apply` first"
         ))),
@@ -96,7 +96,9 @@ pub async fn check_policy_exists(plan: &Plan, dir: &Path, warn: Warn<'_>) -> Job
 /// remaining operator change access.
 pub async fn check_an_operator_remains(plan: &Plan, dir: &Path, warn: Warn<'_>) -> JobResult<()> {
     for name in plan.active_operators() {
-        match may_change_access(&admin_client(plan, name, dir)?, name).await {
+        let ask = async |node: &ClusterClient| may_change_access(node, name).await;
+        let answer = cross_check::read(&admin_client(plan, name, dir)?, ask).await;
+        match answer.and_then(Checked::certain) {
             Ok(true) => return Ok(()),
             Ok(false)
             | Err(CallError::Status {
@@ -122,11 +124,15 @@ pub async fn check_an_operator_remains(plan: &Plan, dir: &Path, warn: Warn<'_>) 
     )))
 }
 
+async fn has_policy(node: &ClusterClient) -> Result<bool, CallError> {
+    let current: CurrentPolicy = node.get(path::POLICY).await?;
+    Ok(current.policy.is_some())
+}
+
 async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, CallError> {
     // Without a policy, only members of `api.admins` can make this request, so success proves full
     // access.
-    let current: CurrentPolicy = client.get(path::POLICY).await?;
-    if current.policy.is_none() {
+    if !has_policy(client).await? {
         return Ok(true);
     }
 
@@ -142,7 +148,7 @@ async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, C
 }
 
 /// A client with the profile of one of the directory's administrators.
-pub fn admin_client(plan: &Plan, name: &str, dir: &Path) -> JobResult<ClusterClient> {
+pub fn admin_client(plan: &Plan, name: &str, dir: &Path) -> JobResult<CheckedClient> {
     let file = dir.join(texts::profile_file(plan, name));
     let Profile {
         endpoints,
@@ -157,11 +163,7 @@ pub fn admin_client(plan: &Plan, name: &str, dir: &Path) -> JobResult<ClusterCli
             file.display()
         )));
     };
-    Ok(ClusterClient::new(
-        endpoints,
-        &ClientTls { cert, key, ca },
-        1,
-    )?)
+    Ok(ClusterClient::new(endpoints, &ClientTls { cert, key, ca }, 1)?.into())
 }
 
 /// Reads a profile from its file alone, ignoring the environment variables that normally override it.

@@ -4,9 +4,8 @@
 use crate::formation::{self, Formation};
 use crate::plan::{PLAN_FILE, Plan};
 use crate::{lockout, master_key, texts};
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_client::job::JobResult;
-use consigner_wire::DataKeys;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +21,7 @@ pub fn admin_profile(dir: &Path) -> JobResult<PathBuf> {
 }
 
 /// A new client with the profile of [`admin_profile`]. It remembers nothing of earlier calls.
-pub fn admin_client(dir: &Path) -> JobResult<ClusterClient> {
+pub fn admin_client(dir: &Path) -> JobResult<CheckedClient> {
     let plan = Plan::read(dir)?;
     lockout::admin_client(&plan, plan.first_admin(), dir)
 }
@@ -33,8 +32,8 @@ pub fn retired_names(dir: &Path) -> JobResult<BTreeSet<String>> {
 }
 
 /// Fails if a rewrap would leave the keys under a master key that the directory is replacing.
-pub fn check_master_key_has_arrived(dir: &Path, data_keys: &DataKeys) -> JobResult<()> {
-    master_key::check_nodes_have_new_key(&Plan::read(dir)?, dir, data_keys)
+pub async fn check_master_key_has_arrived(dir: &Path, client: &CheckedClient) -> JobResult<()> {
+    master_key::check_nodes_have_new_key(&Plan::read(dir)?, dir, client).await
 }
 
 /// The directory that contains this administrator's certificate, if any does.

@@ -8,8 +8,9 @@ use crate::plan::{Plan, SEALING_KEY, Sealer};
 use crate::shared;
 use consigner_base::durable::SECRET;
 use consigner_base::error::one_line;
+use consigner_client::cross_check::{self, Checked};
 use consigner_client::job::{JobResult, failed, usage};
-use consigner_client::keys;
+use consigner_client::{CheckedClient, keys};
 use consigner_keys::{LocalSealer, Sealer as _};
 use consigner_wire::DataKeys;
 use std::path::Path;
@@ -67,19 +68,16 @@ pub async fn drop_old(plan: &mut Plan, dir: &Path) -> JobResult<()> {
         return Ok(());
     }
 
-    let result = keys::data_keys(&admin_client(plan, plan.first_admin(), dir)?).await;
-    let data_keys = result.map_err(|error| {
-        failed(format!(
-            "could not check whether the cluster still needs the old master key: {}",
-            one_line(&error)
-        ))
-    })?;
-    check_nodes_have_new_key(plan, dir, &data_keys)?;
+    let client = admin_client(plan, plan.first_admin(), dir)?;
+    check_nodes_have_new_key(plan, dir, &client).await?;
 
     // Shares are not sealed under a data key, so the list of data keys does not show them. But in such a
     // cluster only `keys rewrap` creates a data key, and only after all holders have moved their shares.
-    let has_old_shares = plan.has_threshold_keys && data_keys.data.is_empty();
-    if has_old_shares || data_keys.data.iter().any(|data_key| !data_key.current) {
+    let needs_old_key = |DataKeys { data, .. }: DataKeys| {
+        let has_old_shares = plan.has_threshold_keys && data.is_empty();
+        has_old_shares || data.iter().any(|data_key| !data_key.current)
+    };
+    if ask_data_keys(&client, needs_old_key).await? {
         return Err(usage(
             "the cluster still needs the old master key: run `consigner keys rewrap` first",
         ));
@@ -90,22 +88,33 @@ pub async fn drop_old(plan: &mut Plan, dir: &Path) -> JobResult<()> {
 }
 
 /// Fails while the directory has begun to change the master key, and the nodes lack the new one.
-pub fn check_nodes_have_new_key(plan: &Plan, dir: &Path, data_keys: &DataKeys) -> JobResult<()> {
+pub async fn check_nodes_have_new_key(
+    plan: &Plan,
+    dir: &Path,
+    client: &CheckedClient,
+) -> JobResult<()> {
     let [current, _, ..] = plan.master_keys.as_slice() else {
         return Ok(());
     };
 
     let master = LocalSealer::from_key_file(&dir.join(current))?.master();
-    if data_keys
-        .sealers
-        .iter()
-        .any(|sealer| sealer.master == master)
-    {
+    let has_key = |keys: DataKeys| keys.sealers.iter().any(|sealer| sealer.master == master);
+    if ask_data_keys(client, has_key).await? {
         return Ok(());
     }
     Err(usage(format!(
         "the nodes do not use {current} yet: run `consigner apply`, or restart them with their new folders"
     )))
+}
+
+async fn ask_data_keys(client: &CheckedClient, test: impl Fn(DataKeys) -> bool) -> JobResult<bool> {
+    let answer = cross_check::read(client, async |node| keys::data_keys(node).await.map(&test));
+    answer.await.and_then(Checked::certain).map_err(|error| {
+        failed(format!(
+            "could not check whether the cluster still needs the old master key: {}",
+            one_line(&error)
+        ))
+    })
 }
 
 /// Adds the former key files that are still in the directory back to the settings, because older

@@ -4,8 +4,8 @@
 //! threshold keys, that takes the word of two listed nodes.
 
 use consigner_base::error::{Error, Result, one_line};
-use consigner_client::cross_check::View;
-use consigner_client::{CallError, ClusterClient, admin};
+use consigner_client::cross_check::{self, View};
+use consigner_client::{CallError, CheckedClient, ClusterClient, admin};
 use consigner_safety::hosts::{Capacity, Split};
 use consigner_safety::threshold::threshold;
 use consigner_wire::cluster_health::{ClusterHealth, MemberHealth, Readiness};
@@ -41,8 +41,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub async fn ask(client: &ClusterClient) -> Self {
-        let endpoints = admin::endpoints(client).await;
+    pub async fn ask(client: &CheckedClient) -> Self {
+        let nodes = client.unchecked("a member counts as ready only if two listed nodes say so");
+        let endpoints = admin::endpoints(&nodes).await;
         let ids = endpoints.iter().flat_map(|endpoint| &endpoint.cluster);
         let mut cluster = Self {
             ids: ids
@@ -53,7 +54,7 @@ impl Cluster {
         };
 
         let mut statuses = Vec::new();
-        let (answers, witnesses) = tokio::join!(client.ask_each(ask_node), ask_witnesses(client));
+        let (answers, witnesses) = tokio::join!(nodes.ask_each(ask_node), ask_witnesses(client));
         for (url, answer) in answers {
             match answer {
                 Ok((status, is_empty)) => {
@@ -122,7 +123,7 @@ impl Cluster {
 
     async fn read_status(
         &mut self,
-        client: &ClusterClient,
+        client: &CheckedClient,
         status: &ClusterStatus,
         witnesses: Result<Vec<Capacity>>,
     ) {
@@ -208,16 +209,9 @@ impl Cluster {
 }
 
 /// What each listed node says that the cluster can do. There are no such nodes with whole keys.
-async fn ask_witnesses(client: &ClusterClient) -> Result<Vec<Capacity>> {
-    let Some(holders) = client.holders()? else {
-        return Ok(Vec::new());
-    };
-    Ok(holders
-        .statuses(STATUS_TIMEOUT)
-        .await
-        .iter()
-        .map(reported_capacity)
-        .collect())
+async fn ask_witnesses(client: &CheckedClient) -> Result<Vec<Capacity>> {
+    let statuses = cross_check::statuses(client, STATUS_TIMEOUT).await?;
+    Ok(statuses.iter().map(reported_capacity).collect())
 }
 
 fn reported_capacity(status: &ClusterStatus) -> Capacity {

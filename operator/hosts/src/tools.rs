@@ -10,7 +10,7 @@ use consigner_base::durable::{self, SECRET};
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_client::cross_check::View;
 use consigner_client::job::JobError;
-use consigner_client::{CallError, ClusterClient, retry};
+use consigner_client::{CallError, CheckedClient, retry};
 use consigner_directory::goal::Goal;
 use consigner_directory::{
     admin_client, admin_profile, batch, has_declined_policy, note_formed, read_profile,
@@ -41,7 +41,7 @@ const CATCH_UP_TIME: Duration = Duration::from_mins(2);
 pub struct Tools {
     pub login: Login,
     /// The client with which surveys ask the cluster. Each job makes its own.
-    pub client: ClusterClient,
+    pub client: CheckedClient,
     pub console: Box<dyn StepConsole>,
     /// The repair of threshold keys, or `None` if the keys are whole.
     pub repair: Option<RepairJob>,
@@ -258,7 +258,7 @@ pub(crate) async fn check_shares(goal: &Goal, wait: Duration) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn connect(goal: &Goal) -> Result<ClusterClient> {
+pub(crate) fn connect(goal: &Goal) -> Result<CheckedClient> {
     admin_client(&goal.dir).map_err(JobError::into_error)
 }
 

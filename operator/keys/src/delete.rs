@@ -3,7 +3,7 @@
 use consigner_base::durable;
 use consigner_base::error::Context as _;
 use consigner_client::job::{JobResult, usage};
-use consigner_client::{ClusterClient, keys};
+use consigner_client::{CheckedClient, keys};
 use consigner_rules::PublicKey;
 use consigner_wire::Deletion;
 use std::path::Path;
@@ -11,7 +11,7 @@ use std::path::Path;
 /// Deletes the keys. If a `history_file` is given, it must not exist yet, and the call succeeds only once
 /// the history is durably written to it.
 pub async fn delete(
-    client: &ClusterClient,
+    client: &CheckedClient,
     public_keys: &[PublicKey],
     history_file: Option<&Path>,
 ) -> JobResult<Deletion> {

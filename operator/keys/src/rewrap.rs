@@ -7,8 +7,8 @@
 use crate::console::{Console, Event};
 use consigner_base::bail;
 use consigner_base::error::{Result, one_line};
-use consigner_client::cross_check::{View, reported_by_nodes};
-use consigner_client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, members, retry};
+use consigner_client::cross_check::{self, View, reported_by_nodes};
+use consigner_client::{CallError, CheckedClient, ClusterClient, RETRY_TIMEOUT, keys, retry};
 use consigner_wire::{DataKeyEntry, DataKeys, RemovedDataKey, SealerEntry};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -62,7 +62,7 @@ pub struct RewrapReport {
 
 /// Replaces the data keys, and erases the old ones. After a split, the nodes' disks still have the sealed
 /// whole keys, which the old data keys could open.
-pub(crate) async fn erase_former_keys(console: &dyn Console, client: &ClusterClient) -> Result<()> {
+pub(crate) async fn erase_former_keys(console: &dyn Console, client: &CheckedClient) -> Result<()> {
     let terms = RewrapTerms {
         to: None,
         force_new_data_key: true,
@@ -76,10 +76,12 @@ pub(crate) async fn erase_former_keys(console: &dyn Console, client: &ClusterCli
 pub async fn rewrap(
     console: &dyn Console,
     terms: &RewrapTerms,
-    client: &ClusterClient,
+    client: &CheckedClient,
     report: &mut RewrapReport,
 ) -> Result<()> {
     let timeout = terms.patience;
+    let endpoint =
+        &client.unchecked("every member must show the new data key, and two that no other is left");
 
     // Wait for every member: one that is down might be unable to unwrap the new data key, and
     // nobody would notice until it restarts.
@@ -113,7 +115,7 @@ pub async fn rewrap(
         Some(id) => id,
         None => {
             retry_and_explain(console, timeout, || {
-                keys::new_data_key(client, &report.sealer)
+                keys::new_data_key(endpoint, &report.sealer)
             })
             .await?
         }
@@ -129,7 +131,7 @@ pub async fn rewrap(
     if ready_views.is_err() && !existing_ids.contains(&id) {
         // A member failed to unwrap the data key that this run created, so remove the key again. If
         // that fails, the next rewrap removes it.
-        let _best_effort = keys::remove_data_keys(client, std::slice::from_ref(&id)).await;
+        let _best_effort = keys::remove_data_keys(endpoint, std::slice::from_ref(&id)).await;
     }
 
     let (_node, mut view) = ready_views?.swap_remove(0);
@@ -140,9 +142,9 @@ pub async fn rewrap(
 
     for _ in 0..ROUNDS_MAX {
         rewrap_all_keys(console, client, report, timeout).await?;
-        remove_old_data_keys(client, &view, report, timeout).await?;
+        remove_old_data_keys(endpoint, &view, report, timeout).await?;
         // A concurrent import may have used an old data key, or created a new one.
-        view = retry(timeout, CallError::is_transient, || keys::data_keys(client)).await?;
+        view = retry(timeout, CallError::is_transient, || data_keys(client)).await?;
         report.remaining = Some(count_keys_not_under(&view, &report.data_key));
         if view
             .data
@@ -160,6 +162,19 @@ pub async fn rewrap(
 
 type MemberView = (u64, DataKeys);
 
+async fn data_keys(client: &CheckedClient) -> std::result::Result<DataKeys, CallError> {
+    let ids = |view: &DataKeys| -> Vec<_> { view.data.iter().map(|key| key.id.clone()).collect() };
+    let view = cross_check::call(client, keys::data_keys, async |node, view| {
+        Ok(ids(&keys::data_keys(node).await?) == ids(view))
+    });
+    view.await?.certain()
+}
+
+fn member_at(client: &CheckedClient, url: &str) -> ClusterClient {
+    let client = client.unchecked("a member is asked only about its own keys and its own disk");
+    client.only(url)
+}
+
 /// Has each holder reseal its shares under its current master key. This is a separate step, because shares
 /// are not in the log, and a holder takes its master key only from its own configuration.
 ///
@@ -167,11 +182,12 @@ type MemberView = (u64, DataKeys);
 async fn rewrap_shares(
     console: &dyn Console,
     terms: &RewrapTerms,
-    client: &ClusterClient,
+    client: &CheckedClient,
     views: &[MemberView],
     sealer: &str,
 ) -> Result<Option<u64>> {
-    let Some(holders) = client.holders()? else {
+    let all = client.unchecked("every holder must answer, and each for itself");
+    let Some(holders) = all.holders()? else {
         let reported = retry(terms.patience, CallError::is_transient, || {
             reported_by_nodes(client)
         });
@@ -202,16 +218,6 @@ async fn rewrap_shares(
     }
     let answers = holders.inspect(&[], false).await;
     let answers = answers.all()?;
-    for (member, _) in views {
-        if answers.iter().all(|answer| answer.node != *member) {
-            bail!(
-                "node {member} is not a listed holder, so its shares would stay under the old master \
-                 key. Correct the list of holders, or first remove that member with `consigner \
-                 cluster remove`"
-            );
-        }
-    }
-
     for (name, answer) in holders.names().zip(&answers) {
         let sealed = answer.counts.sealed;
         if sealed > 0 {
@@ -266,7 +272,7 @@ async fn remove_old_data_keys(
 /// before erasing.
 async fn erase_on_members(
     console: &dyn Console,
-    client: &ClusterClient,
+    client: &CheckedClient,
     report: &mut RewrapReport,
     timeout: Duration,
 ) -> Result<()> {
@@ -275,7 +281,10 @@ async fn erase_on_members(
     loop {
         // List the members again each time: a node that joins meanwhile may receive the old log
         // from a member that has not erased it yet.
-        let members = retry(timeout, CallError::is_transient, || members::find(client)).await?;
+        let members = retry(timeout, CallError::is_transient, || {
+            cross_check::members(client)
+        })
+        .await?;
         let Some((node, url)) = members
             .into_iter()
             .find(|(node, _)| !visited.contains(node))
@@ -285,7 +294,7 @@ async fn erase_on_members(
         visited.insert(node);
 
         let member = match url {
-            Ok(url) => client.only(&url),
+            Ok(url) => member_at(client, &url),
             Err(reason) => {
                 failures.push(format!("node {node}: {reason}"));
                 continue;
@@ -345,15 +354,15 @@ fn members_unable_to_unwrap(id: &str, views: &[MemberView]) -> Vec<String> {
 }
 
 /// The views of the members that answer, and a line for each that does not.
-async fn fetch_member_views(client: &ClusterClient) -> (Vec<MemberView>, Vec<String>) {
-    let members = match members::find(client).await {
+async fn fetch_member_views(client: &CheckedClient) -> (Vec<MemberView>, Vec<String>) {
+    let members = match cross_check::members(client).await {
         Ok(members) => members,
         Err(error) => return (Vec::new(), vec![one_line(&error)]),
     };
 
     let requests = members.into_iter().map(async |(node, url)| {
         let view = async {
-            keys::data_keys(&client.only(&url?))
+            keys::data_keys(&member_at(client, &url?))
                 .await
                 .map_err(|error| one_line(&error))
         };
@@ -375,7 +384,7 @@ async fn fetch_member_views(client: &ClusterClient) -> (Vec<MemberView>, Vec<Str
 /// called with an empty list.
 async fn wait_for_members(
     console: &dyn Console,
-    client: &ClusterClient,
+    client: &CheckedClient,
     timeout: Duration,
     mut find_missing: impl FnMut(&[MemberView]) -> Result<Vec<String>>,
 ) -> Result<Vec<MemberView>> {
@@ -499,17 +508,20 @@ fn find_reusable_data_key(sealer: &str, views: &[MemberView]) -> Option<String> 
 /// unwrapped.
 async fn rewrap_all_keys(
     console: &dyn Console,
-    client: &ClusterClient,
+    client: &CheckedClient,
     report: &mut RewrapReport,
     timeout: Duration,
 ) -> Result<()> {
     let mut reasons = Vec::new();
-    let members = retry(timeout, CallError::is_transient, || members::find(client)).await?;
+    let members = retry(timeout, CallError::is_transient, || {
+        cross_check::members(client)
+    })
+    .await?;
 
     for (node, url) in members {
         let reason = match url {
             Ok(url) => {
-                match rewrap_on_member(console, &client.only(&url), report, timeout).await {
+                match rewrap_on_member(console, &member_at(client, &url), report, timeout).await {
                     // Any remaining keys were imported meanwhile, and are left to the next round.
                     Ok(skipped) if skipped.is_empty() => return Ok(()),
                     Ok(skipped) => skipped.join("; "),

@@ -10,7 +10,7 @@ use crate::step::{Action, Step};
 use crate::survey::progress;
 use consigner_base::error::{Context as _, Error};
 use consigner_client::cross_check::{View, history};
-use consigner_client::{ClusterClient, keys, retry};
+use consigner_client::{CheckedClient, keys, retry};
 use consigner_directory::restore_record::{Record, STARTED, Stage, write_file};
 use consigner_hosts::Tools;
 use consigner_hosts::act::Actor;
@@ -275,7 +275,7 @@ impl<S: Site> Restorer<'_, S> {
     }
 
     /// A client that calls only the first node's endpoint, so that it reaches no old cluster.
-    fn client(&self) -> ClusterClient {
+    fn client(&self) -> CheckedClient {
         self.tools
             .client
             .only(&self.job.first().url)

@@ -9,7 +9,7 @@ use crate::site::Site;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::host;
 use consigner_client::cross_check::View;
-use consigner_client::{ClusterClient, admin};
+use consigner_client::{CheckedClient, admin};
 use consigner_directory::restore_record::STARTED;
 use consigner_hosts::Tools;
 use consigner_rules::primitives::ClusterId;
@@ -79,7 +79,9 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
 /// Asks the new cluster how far it has come. Fails unless its first node answers, and knows a leader.
 pub(crate) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
     let client = tools.client.only(&job.first().url);
-    let status = admin::status(&client).await?;
+    let first =
+        client.unchecked("it is alone at first, and the other nodes confirm each later step");
+    let status = admin::status(&first).await?;
     let cluster = cluster_at(&client).await;
     cluster
         .filter(|cluster| *cluster == job.cluster)
@@ -105,8 +107,9 @@ pub(crate) async fn progress(tools: &Tools, job: &Job) -> Result<Progress> {
 }
 
 /// The id of the cluster at the client's endpoint. It is `None` if nothing answers, or the name cannot be resolved.
-async fn cluster_at(client: &ClusterClient) -> Option<ClusterId> {
-    admin::endpoints(client).await.pop()?.cluster?.parse().ok()
+async fn cluster_at(client: &CheckedClient) -> Option<ClusterId> {
+    let node = client.unchecked("a node names only its own cluster");
+    admin::endpoints(&node).await.pop()?.cluster?.parse().ok()
 }
 
 async fn examine(site: &mut impl Site, job: &Job, name: &str) -> Result<Option<Host>> {

@@ -6,13 +6,13 @@ use crate::output;
 use crate::overview::join_escaped;
 use consigner_base::host;
 use consigner_client::job::usage;
-use consigner_client::{CallError, ClusterClient, retry};
+use consigner_client::{CallError, CheckedClient, retry};
 use consigner_hosts::cluster::Cluster;
 use consigner_operator_cluster::health::{POLL_INTERVAL, Status, fetch_with_verdict};
 use serde_json::json;
 use std::time::Instant;
 
-pub(super) async fn main(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
+pub(super) async fn main(args: &StatusArgs, client: &CheckedClient) -> CommandResult {
     let wait = args.wait.unwrap_or_default();
     let deadline = Instant::now() + wait;
     let status = retry(wait, CallError::is_transient, || fetch_with_verdict(client)).await?;

@@ -57,7 +57,9 @@ Exit codes: 0 every exit is published or written, 1 none is, 2 usage, 3 some are
 pub(super) async fn main(args: &ExitArgs) -> CommandResult {
     let keys = args.keys.all().map_err(usage)?;
     let urls = beacon_urls(args)?;
-    let mut cluster = Cluster::read(args.access.admin_client()?).await?;
+    let client = args.access.admin_client()?;
+    let client = client.unchecked("each holder signs only the exits of its own list");
+    let mut cluster = Cluster::read(client).await?;
     let heads = Heads::read(&urls, &cluster).await?;
     let mut validators = heads.newest.validators(&keys).await?;
 

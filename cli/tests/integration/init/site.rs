@@ -242,7 +242,7 @@ impl Site {
             ..ImportTerms::default()
         };
 
-        let admin = self.client("admin", &self.host(1));
+        let admin = self.client("admin", &self.host(1)).into();
         let answers = keys::import(&admin, &[secret], None, terms).await.unwrap();
         assert_eq!(answers[0].message.as_deref(), Some("signs at once"));
     }

@@ -421,7 +421,7 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
     );
 
     let plain = keys::import(
-        &client,
+        &client.clone().into(),
         &[&interop_secret(5)],
         None,
         keys::ImportTerms::default(),

@@ -2,7 +2,7 @@
 //! would forget a deletion. So every listed node makes one, and two must agree.
 
 use super::Checked;
-use crate::{CallError, ClusterClient, LONG_TIMEOUT};
+use crate::{CallError, CheckedClient, ClusterClient, LONG_TIMEOUT};
 use bytes::Bytes;
 use consigner_base::error::Error;
 use consigner_wire::{HOLDER_LIST_FILE, path};
@@ -20,9 +20,9 @@ pub trait Backup: Sized {
 }
 
 /// Returns a backup, with a doubt if the cluster has threshold keys and no second node confirms its claim.
-pub async fn fetch<B: Backup>(client: &ClusterClient) -> Result<Checked<B>, CallError> {
-    let Some(nodes) = client.listed_nodes()? else {
-        let backup: B = fetch_from(client).await?;
+pub async fn fetch<B: Backup>(client: &CheckedClient) -> Result<Checked<B>, CallError> {
+    let Some(nodes) = client.inner.listed_nodes()? else {
+        let backup: B = fetch_from(&client.inner).await?;
         let doubt = backup.has_threshold_keys().then(|| {
             format!(
                 "it has threshold keys, and no second node could be asked. Put {HOLDER_LIST_FILE} from an \

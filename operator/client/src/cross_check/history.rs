@@ -7,7 +7,7 @@ pub use crate::records::KeySelection;
 
 use super::{Checked, confirm, holders_to_tell};
 use crate::holders::{Holders, parse_history};
-use crate::{CallError, ClusterClient, admin, records, retry};
+use crate::{CallError, CheckedClient, ClusterClient, admin, records, retry};
 use bytes::Bytes;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::{History, ImportedAttestation, ImportedBlock};
@@ -27,14 +27,14 @@ const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Exports the minimal interchange file for another signer. With threshold keys, the holders' watermarks
 /// are merged into the log's history, and what they do not confirm becomes a doubt.
 pub async fn export(
-    client: &ClusterClient,
+    client: &CheckedClient,
     selection: &KeySelection,
 ) -> Result<Checked<File>, CallError> {
-    let holders = match client.holders() {
+    let holders = match client.inner.holders() {
         Ok(Some(holders)) => holders,
         other => {
             return Ok(Checked::doubted_by(
-                records::minimal(client, selection).await?,
+                records::minimal(&client.inner, selection).await?,
                 other.map(drop),
             ));
         }
@@ -84,12 +84,12 @@ pub async fn export(
 /// Returns the minimal interchange from the log alone. With threshold keys it lacks the holders'
 /// watermarks, so it must not be given to another signer; use [`export`] for that.
 pub async fn logged(
-    client: &ClusterClient,
+    client: &CheckedClient,
     selection: &KeySelection,
 ) -> Result<Interchange, CallError> {
-    match client.holders()? {
+    match client.inner.holders()? {
         Some(holders) => agreed_history(&holders, selection).await?.certain(),
-        None => history_at(client, selection).await,
+        None => history_at(&client.inner, selection).await,
     }
 }
 
@@ -122,12 +122,12 @@ async fn agreed_history(
 
 /// Like [`records::recorded`]. With threshold keys, the page is doubted unless two nodes return the same.
 pub async fn page(
-    client: &ClusterClient,
+    client: &CheckedClient,
     after: &str,
     upto: Option<&str>,
     selection: &KeySelection,
 ) -> Result<Checked<Page>, CallError> {
-    let page = records::recorded(client, after, upto, selection).await?;
+    let page = records::recorded(&client.inner, after, upto, selection).await?;
     let agrees = async |node: &ClusterClient| {
         let own = records::recorded(node, after, Some(&page.upto), selection).await?;
         Ok(own.interchange == page.interchange && own.next == page.next)
@@ -138,13 +138,18 @@ pub async fn page(
 
 /// Returns the log's watermarks. With threshold keys, they are doubted unless two nodes agree on them.
 pub async fn watermarks(
-    client: &ClusterClient,
+    client: &CheckedClient,
     selection: &KeySelection,
 ) -> Result<Checked<Watermarks>, CallError> {
     let ask = async |node: &ClusterClient| records::watermarks(node, selection).await;
-    let answers = match client.holders() {
+    let answers = match client.inner.holders() {
         Ok(Some(holders)) => holders.read(ask).await?,
-        other => return Ok(Checked::doubted_by(ask(client).await?, other.map(drop))),
+        other => {
+            return Ok(Checked::doubted_by(
+                ask(&client.inner).await?,
+                other.map(drop),
+            ));
+        }
     };
 
     let (rows, doubt) = answers.agree(|watermarks| {
@@ -163,8 +168,8 @@ pub async fn watermarks(
 
 /// Gives the holders the log's records of these keys, because they know nothing of what a key has signed
 /// while it was whole. Floors are left out, since no command could correct them in a watermark.
-pub async fn pass_to_holders(client: &ClusterClient, keys: &[PublicKey]) -> Result<(), CallError> {
-    let Some(holders) = client.holders()?.filter(|_| !keys.is_empty()) else {
+pub async fn pass_to_holders(client: &CheckedClient, keys: &[PublicKey]) -> Result<(), CallError> {
+    let Some(holders) = client.inner.holders()?.filter(|_| !keys.is_empty()) else {
         return Ok(());
     };
 
@@ -183,12 +188,12 @@ pub async fn pass_to_holders(client: &ClusterClient, keys: &[PublicKey]) -> Resu
 /// Like [`admin::import`]. With threshold keys, the merged histories also raise the holders' watermarks,
 /// and a failure to do so is returned as a doubt.
 pub async fn import(
-    client: &ClusterClient,
+    client: &CheckedClient,
     file: Bytes,
     allow_future: bool,
 ) -> Result<Checked<Data<ImportedHistory>>, CallError> {
     let merge = async |node: &ClusterClient| admin::import(node, file.clone(), allow_future).await;
-    let report = merge(client).await?;
+    let report = merge(&client.inner).await?;
 
     let tell_holders = async {
         let Some(holders) = holders_to_tell(client).await? else {
@@ -230,7 +235,7 @@ fn is_repetition(first: &[ImportedHistory], again: &[ImportedHistory]) -> bool {
 /// Like [`records::raise`]. With threshold keys, the holders' watermarks are raised too, and a failure to
 /// do so is returned as a doubt.
 pub async fn raise(
-    client: &ClusterClient,
+    client: &CheckedClient,
     marks: &Marks,
     selection: &KeySelection,
     dry_run: bool,
@@ -239,7 +244,7 @@ pub async fn raise(
     let raise = async |node: &ClusterClient| {
         records::raise(node, marks, selection, dry_run, allow_future).await
     };
-    let raised = raise(client).await?;
+    let raised = raise(&client.inner).await?;
 
     let tell_holders = async {
         let Some(holders) = holders_to_tell(client).await? else {
@@ -322,13 +327,13 @@ fn is_same_raise(first: &Raised, again: &Raised, wanted: &Marks) -> bool {
 /// Like [`records::set_high_watermark`], and with threshold keys two nodes must confirm the change. The
 /// holders are not told, because they have no high watermark.
 pub async fn set_high_watermark(
-    client: &ClusterClient,
+    client: &CheckedClient,
     watermark: Option<&HighMark>,
     dry_run: bool,
 ) -> Result<Checked<HighWatermarkChanged>, CallError> {
     let set =
         async |node: &ClusterClient| records::set_high_watermark(node, watermark, dry_run).await;
-    let changed = set(client).await?;
+    let changed = set(&client.inner).await?;
     let agrees = async |node: &ClusterClient| {
         Ok(set(node).await?.after == changed.after && changed.dry_run == dry_run)
     };

@@ -2,7 +2,7 @@
 //! although the log lacks it, so the list is checked against the holders.
 
 use super::{View, reported_by_nodes};
-use crate::{CallError, ClusterClient, keys};
+use crate::{CallError, CheckedClient, keys};
 use consigner_base::error::one_line;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::KeyView;
@@ -53,10 +53,10 @@ pub struct ListingEndpoint {
 }
 
 impl KeyList {
-    pub async fn fetch(client: &ClusterClient) -> Self {
+    pub async fn fetch(client: &CheckedClient) -> Self {
         let mut list = Self::default();
         let mut merged = BTreeMap::new();
-        for (url, result) in client.ask_each(keys::list).await {
+        for (url, result) in client.inner.ask_each(keys::list).await {
             list.endpoints.push(ListingEndpoint {
                 url: url.clone(),
                 keys: result.as_ref().ok().map(Vec::len),
@@ -82,7 +82,7 @@ impl KeyList {
         list
     }
 
-    async fn check(&mut self, client: &ClusterClient) -> Result<(), CallError> {
+    async fn check(&mut self, client: &CheckedClient) -> Result<(), CallError> {
         if client.has_threshold_keys() {
             let view = View::fetch(client, &[]).await?;
             self.keep_to(&view);

@@ -4,9 +4,9 @@
 //! log's. So the holders are told directly, and each difference that remains is returned as a doubt.
 //! `consigner_safety::resume` decides the sequence of calls.
 
-use super::{Checked, holders_to_tell, status_fact};
+use super::{Checked, holders_to_tell, post, status_fact};
 use crate::holders::{Census, Holders};
-use crate::{CallError, ClusterClient};
+use crate::{CallError, CheckedClient, ClusterClient};
 use consigner_base::error::one_line;
 use consigner_rules::Epoch;
 use consigner_rules::slashing::Floor;
@@ -64,7 +64,7 @@ pub enum Outcome {
 }
 
 /// Whether the cluster signs nothing until it is resumed.
-pub async fn is_resume_awaited(client: &ClusterClient) -> Result<Checked<bool>, CallError> {
+pub async fn is_resume_awaited(client: &CheckedClient) -> Result<Checked<bool>, CallError> {
     let awaits = |status: &ClusterStatus| {
         let mut times = status.reports().flat_map(|node| &node.description.time);
         times.any(|time| time.awaits_resume)
@@ -74,27 +74,27 @@ pub async fn is_resume_awaited(client: &ClusterClient) -> Result<Checked<bool>, 
 
 /// Changes the doppelganger holds, and leaves the floors alone. Only the log has holds, so no holder is told.
 pub async fn change_holds(
-    client: &ClusterClient,
+    client: &CheckedClient,
     no_other_signer: bool,
-) -> Result<Resumed, CallError> {
+) -> Result<Checked<Resumed>, CallError> {
     let request = Resume {
         no_other_signer,
         ..Resume::default()
     };
-    client.post(path::RESUME, &request).await
+    post(client, path::RESUME, &request).await
 }
 
 /// Sets or corrects the floors of the log and, with threshold keys, of the holders. In that case, a request
 /// without any epoch only has the holders catch up with the log.
 pub async fn resume(
-    client: &ClusterClient,
+    client: &CheckedClient,
     floors: &FloorRequest,
 ) -> Result<Checked<Outcome>, CallError> {
     let source = floors.justified.for_all_floors();
     let request = &floors.for_log(client.has_threshold_keys());
-    let Some(holders) = client.holders()? else {
+    let Some(holders) = client.inner.holders()? else {
         let check = holders_to_tell(client).await.map(drop);
-        return match (client.post(path::RESUME, request).await, check) {
+        return match (client.inner.post(path::RESUME, request).await, check) {
             (Err(error), Err(unmarked)) => Err(CallError::Holders {
                 reason: format!(
                     "{}; the holders keep their floors: {unmarked}",
@@ -150,7 +150,7 @@ pub async fn resume(
 /// Makes the `calls` in sequence. Returns the log's answer, and the first failure to confirm it or to
 /// change the holders' floors.
 async fn make_calls(
-    client: &ClusterClient,
+    client: &CheckedClient,
     holders: &Holders<'_>,
     floors: &FloorRequest,
     bounds: Bounds,
@@ -188,8 +188,8 @@ async fn make_calls(
 
 /// Asks one node to resume the log. Its refusal that there is no floor to correct is an error only if the
 /// cluster is still paused, because the holders may have floors that need the correction.
-async fn resume_log(client: &ClusterClient, request: &Resume) -> Result<Resumed, CallError> {
-    let message = match resume_at(client, request).await? {
+async fn resume_log(client: &CheckedClient, request: &Resume) -> Result<Resumed, CallError> {
+    let message = match resume_at(&client.inner, request).await? {
         Ok(resumed) => return Ok(resumed),
         Err(message) => message,
     };
@@ -200,7 +200,7 @@ async fn resume_log(client: &ClusterClient, request: &Resume) -> Result<Resumed,
         return Ok(Resumed::default());
     }
     Err(CallError::Status {
-        url: client.last_endpoint(),
+        url: client.inner.last_endpoint(),
         status: StatusCode::CONFLICT,
         message,
     })
@@ -271,8 +271,8 @@ fn shorter_wait(bounds: Bounds, logged: Option<Floor>) -> Option<String> {
 
 /// Returns a doubt if the holders' floors last longer than the log's. One dishonest member can cause that,
 /// because it can shorten the log's floor but not theirs.
-pub async fn longer_wait(client: &ClusterClient, logged: Option<Floor>) -> Option<String> {
-    let holders = client.holders().ok()??;
+pub async fn longer_wait(client: &CheckedClient, logged: Option<Floor>) -> Option<String> {
+    let holders = client.inner.holders().ok()??;
     let epoch = awaited_epoch(&holders.resume_floors().await, logged)?;
     Some(format!(
         "the holders sign only from epoch {epoch} on, as an earlier `cluster resume` has told them. If no \
@@ -292,7 +292,7 @@ fn refused_source(census: &Census, bounds: Bounds, floor: Option<Floor>) -> Opti
     })
 }
 
-async fn logged_floor(client: &ClusterClient) -> Option<Floor> {
+async fn logged_floor(client: &CheckedClient) -> Option<Floor> {
     let read = |status: &ClusterStatus| {
         status
             .reports()
@@ -320,7 +320,7 @@ async fn resume_at(
 /// Chooses the bounds for the holders' floors. `is_guess` means that nobody knows whether the chain has
 /// stalled. Outside a pause, the floors are then not raised if that would stop a validator's votes.
 async fn bounds_for_holders(
-    client: &ClusterClient,
+    client: &CheckedClient,
     holders: &Holders<'_>,
     floors: &FloorRequest,
     is_paused: bool,
@@ -354,7 +354,7 @@ async fn bounds_for_holders(
 }
 
 async fn confirm(
-    client: &ClusterClient,
+    client: &CheckedClient,
     holders: &Holders<'_>,
     request: &Resume,
 ) -> Result<(), CallError> {
@@ -365,7 +365,7 @@ async fn confirm(
         return Err(CallError::Holders {
             reason: format!(
                 "the cluster still waits, against the word of {}; name another node with --endpoint",
-                client.last_endpoint()
+                client.inner.last_endpoint()
             ),
             is_transient: false,
         });

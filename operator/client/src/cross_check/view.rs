@@ -2,7 +2,7 @@
 //! take one out, so the holders are asked too.
 
 use crate::holders::{Census, LoggedKeys};
-use crate::{CallError, ClusterClient, keys};
+use crate::{CallError, CheckedClient, keys};
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::{Dispute, KeyView, Listing, is_undisputed, repairable};
 use consigner_wire::{InSources, KeyEntry};
@@ -14,7 +14,7 @@ const UNCONFIRMED: &str = "too few holders confirm this key, and any one node ca
 
 /// What the log and the holders say about every key that any of them knows.
 pub struct View {
-    client: ClusterClient,
+    client: CheckedClient,
     logged: LoggedKeys,
     /// Each holder's state or error. The census's reports on keys have been moved into `keys`.
     census: Census,
@@ -34,12 +34,12 @@ pub struct ListedHost<'a> {
 impl View {
     /// Reads the log's keys and, with threshold keys, the holders' reports on every key that the log or a
     /// holder lists. The holders are also asked about the `named` keys.
-    pub async fn fetch(client: &ClusterClient, named: &[PublicKey]) -> Result<Self, CallError> {
-        let Some(holders) = client.holders()? else {
-            let entries = keys::list(client).await?.into_iter();
+    pub async fn fetch(client: &CheckedClient, named: &[PublicKey]) -> Result<Self, CallError> {
+        let Some(holders) = client.inner.holders()? else {
+            let entries = keys::list(&client.inner).await?.into_iter();
             let logged = LoggedKeys {
                 entries: entries.map(|entry| (entry.pubkey, entry)).collect(),
-                instance: client.instance().map(str::to_owned),
+                instance: client.inner.instance().map(str::to_owned),
                 doubt: None,
             };
             return Ok(Self::new(client, logged, Census::default()));
@@ -52,7 +52,7 @@ impl View {
         Ok(Self::new(client, logged, census))
     }
 
-    fn new(client: &ClusterClient, logged: LoggedKeys, mut census: Census) -> Self {
+    fn new(client: &CheckedClient, logged: LoggedKeys, mut census: Census) -> Self {
         let mut reports = std::mem::take(&mut census.keys);
         for key in logged.entries.keys() {
             reports.entry(*key).or_default();
@@ -168,7 +168,7 @@ impl View {
     /// The keys to which a repair may give new shares.
     #[must_use]
     pub fn repairable(&self) -> BTreeSet<PublicKey> {
-        repairable(&self.keys, self.client.are_old_holders_stopped)
+        repairable(&self.keys, self.client.are_old_holders_stopped())
     }
 
     /// Whether the holders contradict neither the log nor each other; see [`is_undisputed`].
@@ -208,7 +208,7 @@ impl View {
                 "only {names} says that this key was deleted here, so no other holder is told. If \
                  that is true, run `consigner keys delete` for it. Otherwise replace that host"
             ),
-            Dispute::Unconfirmed if self.client.are_old_holders_stopped => UNCONFIRMED.to_owned(),
+            Dispute::Unconfirmed if self.client.are_old_holders_stopped() => UNCONFIRMED.to_owned(),
             Dispute::Unconfirmed => format!(
                 "{UNCONFIRMED}. After a restore, or if most holders are new, run `consigner keys \
                  repair --old-holders-stopped` instead"
@@ -226,7 +226,7 @@ impl View {
 
     /// Tells each holder of the deletions that it has missed, because it is new or was away.
     pub async fn pass_on_deletions(&self) -> Result<(), CallError> {
-        match self.client.holders()? {
+        match self.client.inner.holders()? {
             Some(holders) => holders.pass_on_deletions(&self.keys).await,
             None => Ok(()),
         }
@@ -235,7 +235,7 @@ impl View {
     /// Tells the holders to expect shares of these keys. If this repair is interrupted, a later one can
     /// then finish it, although the holders no longer count as new.
     pub async fn announce(&self, keys: &[PublicKey]) -> Result<(), CallError> {
-        match self.client.holders()? {
+        match self.client.inner.holders()? {
             Some(holders) => holders.announce(&self.census, keys).await,
             None => Ok(()),
         }

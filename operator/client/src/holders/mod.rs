@@ -120,7 +120,7 @@ fn read_list(file: &Path) -> Result<Vec<ListedHolder>, String> {
 
 impl Holders<'_> {
     /// The status of each listed node that answers within the `timeout`. Each comes from a different host.
-    pub async fn statuses(&self, timeout: Duration) -> Vec<ClusterStatus> {
+    pub(crate) async fn statuses(&self, timeout: Duration) -> Vec<ClusterStatus> {
         let calls = self.listed.iter().map(async |holder| {
             let answer = holder.client.get_json(path::CLUSTER_STATUS, timeout).await;
             answer.ok()?.json().ok()

@@ -5,7 +5,7 @@
 use consigner_base::error::{Context as _, Result};
 use consigner_base::time::{now_ms, unix_ms};
 use consigner_beacon::BeaconNode;
-use consigner_client::{ClusterClient, QUICK_TIMEOUT, cross_check};
+use consigner_client::{CheckedClient, QUICK_TIMEOUT, cross_check};
 use consigner_rules::clock::SlotClock;
 use consigner_rules::command::Floor;
 use consigner_rules::timeline::stalled_at;
@@ -20,7 +20,7 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    pub(super) async fn of(client: &ClusterClient) -> Result<Self> {
+    pub(super) async fn of(client: &CheckedClient) -> Result<Self> {
         let read = |status: &ClusterStatus| {
             let network = status
                 .reports()
@@ -36,7 +36,8 @@ impl Chain {
                 0,
             )
         } else {
-            let answer = client.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
+            let node = client.unchecked("the keys are whole");
+            let answer = node.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
             // The `Date` header has whole seconds, so a difference of up to a second means nothing.
             let ahead_ms = answered_at(&answer)
                 .map(|date| unix_ms(date).cast_signed() + 500 - now_ms().cast_signed())

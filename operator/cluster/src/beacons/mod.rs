@@ -9,7 +9,7 @@ pub use chain::answered_at;
 use chain::Chain;
 use consigner_base::error::{Context as _, Result};
 use consigner_beacon::BeaconNode;
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_rules::Epoch;
 
 /// What the operator says of the justified epoch, instead of a beacon node or beside it.
@@ -25,7 +25,7 @@ pub struct Beacons(Option<(Chain, Vec<BeaconNode>)>);
 
 impl Beacons {
     /// Checks that each beacon node is at the head of the cluster's chain.
-    pub async fn connect(client: &ClusterClient, urls: &[String]) -> Result<Self> {
+    pub async fn connect(client: &CheckedClient, urls: &[String]) -> Result<Self> {
         if urls.is_empty() {
             return Ok(Self(None));
         }

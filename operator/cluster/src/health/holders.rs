@@ -4,7 +4,7 @@
 
 use consigner_base::error::one_line;
 use consigner_client::cross_check::{self, ListedHost, View};
-use consigner_client::{CallError, ClusterClient};
+use consigner_client::{CallError, CheckedClient};
 use consigner_rules::threshold::census::Custody;
 use consigner_status::{HoldsStatus, NodeStatus};
 use consigner_wire::cluster_health::ClusterHealth;
@@ -28,7 +28,7 @@ pub(super) fn are_nodes_healthy(status: &ClusterStatus) -> bool {
 
 /// Returns the problems that the other nodes and the holders show in a report that looks healthy, the worst
 /// first. Any finding above a notice forbids a restart.
-pub(super) async fn check(client: &ClusterClient, status: &ClusterStatus) -> Vec<Finding> {
+pub(super) async fn check(client: &CheckedClient, status: &ClusterStatus) -> Vec<Finding> {
     if !client.has_threshold_keys() {
         return Vec::new();
     }
@@ -112,7 +112,7 @@ fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
     findings
 }
 
-async fn find_longer_wait(client: &ClusterClient, status: &ClusterStatus) -> Option<Finding> {
+async fn find_longer_wait(client: &CheckedClient, status: &ClusterStatus) -> Option<Finding> {
     let times = status.reports().flat_map(|node| &node.description.time);
     let logged = times
         .filter_map(|time| time.last_floor)

@@ -4,7 +4,7 @@ mod holders;
 
 use consigner_base::host;
 use consigner_client::admin::{self, Endpoint};
-use consigner_client::{CallError, ClusterClient};
+use consigner_client::{CallError, CheckedClient};
 use consigner_wire::{ClusterStatus, Finding, Level, Overview};
 use http::StatusCode;
 use std::cmp::Reverse;
@@ -13,6 +13,9 @@ use std::time::{Duration, Instant};
 
 /// How often to ask again while waiting, or watching.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+const CHECKED_IF_HEALTHY: &str =
+    "a status counts as healthy only once the holders have confirmed it";
 
 /// The members' reports, with the findings of checking them against the other hosts.
 #[derive(serde::Serialize)]
@@ -83,7 +86,7 @@ pub fn is_healthy(status: &Status) -> bool {
 
 /// Polls until the status is healthy, the deadline passes, or a permanent error occurs.
 pub async fn poll_until_healthy(
-    client: &ClusterClient,
+    client: &CheckedClient,
     needs_verdict: bool,
     wait: Duration,
 ) -> Result<Status, CallError> {
@@ -115,7 +118,8 @@ pub async fn poll_until_healthy(
     }
 }
 
-async fn fetch_status(client: &ClusterClient) -> Result<Status, CallError> {
+async fn fetch_status(client: &CheckedClient) -> Result<Status, CallError> {
+    let client = &client.unchecked(CHECKED_IF_HEALTHY);
     Ok(Status {
         endpoints: admin::endpoints(client).await,
         cluster: admin::status(client).await?,
@@ -126,7 +130,7 @@ async fn fetch_status(client: &ClusterClient) -> Result<Status, CallError> {
 
 /// Fetches the status with the overview, or without it when rate-limited. Open status pages share
 /// the overview's rate limit and must not make this command fail.
-pub async fn fetch_with_verdict(client: &ClusterClient) -> Result<Status, CallError> {
+pub async fn fetch_with_verdict(client: &CheckedClient) -> Result<Status, CallError> {
     match fetch_overview(client).await {
         Err(CallError::Status {
             status: StatusCode::TOO_MANY_REQUESTS,
@@ -136,7 +140,8 @@ pub async fn fetch_with_verdict(client: &ClusterClient) -> Result<Status, CallEr
     }
 }
 
-pub async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
+pub async fn fetch_overview(client: &CheckedClient) -> Result<Status, CallError> {
+    let client = &client.unchecked(CHECKED_IF_HEALTHY);
     let endpoints = admin::endpoints(client).await;
     let (cluster, overview) = admin::overview(client, &endpoints).await?;
     Ok(Status {

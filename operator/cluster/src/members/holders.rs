@@ -6,14 +6,11 @@ use crate::{Notice, Notify};
 use consigner_base::error::{Context as _, Result};
 use consigner_client::cross_check::{self, UNMARKED, View, reported_by_nodes};
 use consigner_client::job::JobResult;
-use consigner_client::{CallError, ClusterClient, retry};
+use consigner_client::{CallError, CheckedClient, retry};
 use consigner_rules::PublicKey;
 use consigner_wire::ClusterStatus;
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-/// How long a change of members may take to reach a second node.
-const REPLICATION_TIME: Duration = Duration::from_secs(3);
 
 /// Why a member may not leave. `doubts` has a clause for each host that could not be asked.
 #[derive(Debug, thiserror::Error)]
@@ -42,7 +39,7 @@ enum TooFewHolders {
 
 /// Tells the holders of the deleted keys after a node has joined. A failure is only a notice, because the next
 /// repair does the same.
-pub(super) async fn pass_on_deletions(client: &ClusterClient, notify: Notify<'_>) {
+pub(super) async fn pass_on_deletions(client: &CheckedClient, notify: Notify<'_>) {
     let passing =
         async { Result::<()>::Ok(View::fetch(client, &[]).await?.pass_on_deletions().await?) };
     if client.has_threshold_keys()
@@ -52,21 +49,9 @@ pub(super) async fn pass_on_deletions(client: &ClusterClient, notify: Notify<'_>
     }
 }
 
-/// Fails unless two listed nodes say that `id` is no member. The node that has answered the change may only have
-/// pretended, above all if it is the one that is to leave.
-pub(super) async fn confirm_has_left(client: &ClusterClient, id: u64) -> Result<()> {
-    let lacks_member = |status: &ClusterStatus| {
-        let own = status.reports().find(|node| node.id == status.node);
-        own.is_some_and(|node| !node.voters.contains(&id) && !node.learners.contains(&id))
-    };
-    let confirm = || cross_check::confirm_status(client, lacks_member);
-    let confirmed = retry(REPLICATION_TIME, |_| true, confirm).await;
-    confirmed.with_context(|| format!("node {id} may still be a member"))
-}
-
 /// Asks the holders themselves whether enough of them remain without the member `leaving`.
 pub(super) async fn check_enough_remain(
-    client: &ClusterClient,
+    client: &CheckedClient,
     leaving: u64,
     wait: Duration,
 ) -> JobResult<()> {

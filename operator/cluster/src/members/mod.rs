@@ -5,15 +5,14 @@ mod holders;
 
 use crate::Notify;
 use consigner_base::durable;
-use consigner_base::error::one_line;
+use consigner_base::error::{Context as _, one_line};
 use consigner_client::job::{JobResult, failed};
-use consigner_client::{CallError, ClusterClient, retry};
+use consigner_client::{CallError, CheckedClient, ClusterClient, admin, cross_check, retry};
 use consigner_status::MembershipChange;
 use consigner_wire::{
     CreateJoinToken, MemberId, MemberIds, MoveMember, NewJoinToken, NewMember, PromoteMembers,
     ReplaceMember, RevokeToken, TokenRevoked, TransferLeader, path,
 };
-use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
 
@@ -39,6 +38,47 @@ impl Change {
             catch_up_s: catch_up.as_secs(),
         })
     }
+
+    async fn post(&self, node: &ClusterClient) -> Result<MembershipChange, CallError> {
+        match self {
+            Self::Add(new) => node.post(path::MEMBERS_ADD, new).await,
+            Self::Replace(request) => node.post(path::MEMBERS_REPLACE, request).await,
+            Self::Promote(request) => node.post(path::MEMBERS_PROMOTE, request).await,
+            Self::Move(request) => node.post(path::MEMBERS_MOVE, request).await,
+            &Self::Remove(id) => node.post(path::MEMBERS_REMOVE, &MemberId { id }).await,
+            &Self::TransferLeader(to) => {
+                let request = TransferLeader { to };
+                node.post(path::TRANSFER_LEADER, &request).await
+            }
+        }
+    }
+
+    /// Whether `node` itself sees this change. `answer` is what the endpoint has said of it.
+    async fn is_done_at(
+        &self,
+        node: &ClusterClient,
+        answer: &MembershipChange,
+    ) -> Result<bool, CallError> {
+        let status = admin::status(node).await?;
+        let Some(own) = status.reports().find(|report| report.id == status.node) else {
+            return Ok(false);
+        };
+        let is_member = |id: u64| own.voters.contains(&id) || own.learners.contains(&id);
+        let has_joined =
+            |new: &NewMember| own.voters.contains(&new.id) || (!new.promote && is_member(new.id));
+        Ok(match self {
+            Self::Add(new) => has_joined(new),
+            Self::Replace(request) => has_joined(&request.with) && !is_member(request.id),
+            Self::Promote(request) => match &request.id {
+                MemberIds::One(id) => own.voters.contains(id),
+                MemberIds::Many(ids) => ids.iter().all(|id| own.voters.contains(id)),
+            },
+            // A status does not show which address the log has for a member, so repeat the move.
+            Self::Move(_) => self.post(node).await.map(|_| true)?,
+            Self::Remove(id) => !is_member(*id),
+            Self::TransferLeader(to) => own.leader == to.or(Some(answer.leader)),
+        })
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -51,7 +91,7 @@ pub struct Terms {
 
 /// Makes the change, and returns the members after it.
 pub async fn change(
-    client: &ClusterClient,
+    client: &CheckedClient,
     change: &Change,
     terms: Terms,
     notify: Notify<'_>,
@@ -65,38 +105,27 @@ pub async fn change(
         holders::check_enough_remain(client, id, wait).await?;
     }
 
-    let members = match change {
-        Change::Add(new) => post(client, path::MEMBERS_ADD, new, wait).await,
-        Change::Replace(request) => post(client, path::MEMBERS_REPLACE, request, wait).await,
-        Change::Promote(request) => post(client, path::MEMBERS_PROMOTE, request, wait).await,
-        Change::Move(request) => post(client, path::MEMBERS_MOVE, request, wait).await,
-        &Change::Remove(id) => post(client, path::MEMBERS_REMOVE, &MemberId { id }, wait).await,
-        &Change::TransferLeader(to) => {
-            post(client, path::TRANSFER_LEADER, &TransferLeader { to }, wait).await
-        }
-    }?;
+    // The node that answers may only pretend, above all if it is the one that is to leave.
+    let make = async |node: &ClusterClient| {
+        retry(wait, CallError::is_transient, || change.post(node)).await
+    };
+    let members = cross_check::call(client, make, async |node, members| {
+        change.is_done_at(node, members).await
+    });
+    let members = members.await?.certain().with_context(|| match leaving {
+        Some(id) => format!("node {id} may still be a member"),
+        None => "the members may be as they were".to_owned(),
+    })?;
 
     if matches!(change, Change::Add(_) | Change::Replace(_)) {
         holders::pass_on_deletions(client, notify).await;
     }
-    if let Some(id) = leaving {
-        holders::confirm_has_left(client, id).await?;
-    }
     Ok(members)
-}
-
-async fn post(
-    client: &ClusterClient,
-    path: &str,
-    request: &impl Serialize,
-    wait: Duration,
-) -> Result<MembershipChange, CallError> {
-    retry(wait, CallError::is_transient, || client.post(path, request)).await
 }
 
 /// Makes the token with which this node may join once, and saves it in a new `file` if there is one.
 pub async fn create_join_token(
-    client: &ClusterClient,
+    client: &CheckedClient,
     node: u64,
     life: Duration,
     file: Option<&Path>,
@@ -105,7 +134,8 @@ pub async fn create_join_token(
         node,
         expires_in_s: life.as_secs(),
     };
-    let created: NewJoinToken = client.post(path::JOIN_TOKENS, &request).await?;
+    let node = client.unchecked("a false token admits no node");
+    let created: NewJoinToken = node.post(path::JOIN_TOKENS, &request).await?;
     let Some(file) = file else {
         return Ok(created);
     };
@@ -126,9 +156,10 @@ pub async fn create_join_token(
 }
 
 pub async fn revoke_join_token(
-    client: &ClusterClient,
+    client: &CheckedClient,
     id: &str,
 ) -> Result<TokenRevoked, CallError> {
     let request = RevokeToken { id: id.to_owned() };
-    client.post(path::JOIN_TOKENS_REVOKE, &request).await
+    let revoked = cross_check::post(client, path::JOIN_TOKENS_REVOKE, &request).await?;
+    revoked.certain()
 }

@@ -11,7 +11,7 @@ use consigner_base::error::{Error, one_line};
 use consigner_client::cross_check::{self, reach_holders};
 use consigner_client::keyholder::{self, BALANCER_TRIES, KeyholderEvidence};
 use consigner_client::keys::{self, ImportTerms};
-use consigner_client::{CallError, ClusterClient, RETRY_TIMEOUT, retry};
+use consigner_client::{CallError, CheckedClient, ClusterClient, RETRY_TIMEOUT, retry};
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Recipient;
 use consigner_operator_cluster::beacons::{Beacons, Justification};
@@ -82,7 +82,7 @@ pub struct Importer {
     nodes: Vec<ClusterClient>,
     /// The client through which shares are sent, if the cluster has threshold keys. No node then gets a
     /// whole key, so none has to pass the trust check.
-    threshold: Option<ClusterClient>,
+    threshold: Option<CheckedClient>,
     trust: Trust,
     /// What the operator has said about the justified epoch.
     given: Justification,
@@ -99,16 +99,17 @@ pub struct Importer {
 
 impl Importer {
     pub fn new(
-        client: &ClusterClient,
+        client: &CheckedClient,
         trust: Trust,
         given: Justification,
         beacons: Beacons,
     ) -> Self {
+        let nodes = client.unchecked("these are called only with whole keys");
         Self {
-            nodes: client
+            nodes: nodes
                 .endpoints()
                 .iter()
-                .map(|url| client.for_member(url))
+                .map(|url| nodes.for_member(url))
                 .collect(),
             threshold: client.has_threshold_keys().then(|| client.clone()),
             trust,
@@ -257,7 +258,7 @@ impl Importer {
         secrets: &[&SecretKey],
         terms: ImportTerms<'_>,
     ) -> Result<Vec<KeyStatus>, SendError> {
-        let import = async |client: &ClusterClient, recipient: Option<&Recipient>| {
+        let import = async |client: &CheckedClient, recipient: Option<&Recipient>| {
             let result = keys::import(client, secrets, recipient, terms).await;
             let is_refused = matches!(&result, Err(CallError::Status { status, .. }) if status.is_client_error());
             if !secrets.is_empty() && !is_refused {
@@ -337,7 +338,7 @@ impl Importer {
     /// threshold keys through the cluster's client.
     async fn call<T>(
         &self,
-        call: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
+        call: impl AsyncFn(&CheckedClient) -> Result<T, CallError>,
     ) -> Result<T, SendError> {
         match &self.threshold {
             Some(client) => call(client).await.map_err(SendError::Call),
@@ -352,7 +353,7 @@ impl Importer {
     /// wrong node is retried on new connections, since a load balancer may route those elsewhere.
     pub async fn call_trusted_node<T>(
         &self,
-        call: impl AsyncFn(&ClusterClient, &Accepted) -> Result<T, CallError>,
+        call: impl AsyncFn(&CheckedClient, &Accepted) -> Result<T, CallError>,
     ) -> Result<T, SendError> {
         let mut call_error = CallError::NoEndpoint;
         let mut rejections = BTreeSet::new();
@@ -370,7 +371,7 @@ impl Importer {
                     {
                         return Err(SendError::refused(LACKS_MARK));
                     }
-                    Ok((Ok(accepted), _)) => Some(call(node, &accepted).await),
+                    Ok((Ok(accepted), _)) => Some(call(&node.clone().into(), &accepted).await),
                     Ok((Err(rejection @ TrustError::Down(_)), evidence)) => {
                         keyholder_down = Some(describe_rejection(node, &evidence, &rejection));
                         None

@@ -31,7 +31,7 @@ use consigner_base::error::{Context as _, Result, one_line};
 use consigner_client::cross_check::View;
 use consigner_client::job::{JobResult, usage};
 use consigner_client::keys::{self, ImportTerms};
-use consigner_client::{CallError, ClusterClient};
+use consigner_client::{CallError, CheckedClient};
 use consigner_keys::source::{Leftover, LeftoverKind, LoosePermissions};
 use consigner_keys::{Candidate, DecryptPool, Material, SecretKey};
 use consigner_node::config::SourceConfig;
@@ -64,7 +64,7 @@ pub struct Supply {
 
 impl Supply {
     /// Creates an importer. This checks the beacon nodes, but not yet whether any node of the cluster is trusted.
-    pub(crate) async fn importer(&self, client: &ClusterClient) -> Result<Importer> {
+    pub(crate) async fn importer(&self, client: &CheckedClient) -> Result<Importer> {
         let beacons = Beacons::connect(client, &self.beacon_urls).await?;
         Ok(Importer::new(
             client,
@@ -92,7 +92,7 @@ pub struct ImportRequest {
 
 /// Imports what the sources offer within the scope. Fails only before the first key is sent.
 pub async fn import(
-    client: &ClusterClient,
+    client: &CheckedClient,
     request: &ImportRequest,
     console: &dyn Console,
 ) -> JobResult<ImportReport> {
@@ -101,7 +101,7 @@ pub async fn import(
 
 /// Like [`import`], with the keys that the hosts' shares have made as one more source.
 pub async fn import_gathered(
-    client: &ClusterClient,
+    client: &CheckedClient,
     request: &ImportRequest,
     gathered: Gathered,
     console: &dyn Console,
@@ -114,7 +114,7 @@ pub async fn import_gathered(
 }
 
 async fn import_from(
-    client: &ClusterClient,
+    client: &CheckedClient,
     request: &ImportRequest,
     further_keys: Vec<Candidate>,
     batch_file: Option<&BatchFile>,
@@ -245,7 +245,7 @@ async fn import_from(
 /// Ends a split: gives the holders the keys' last records, and erases the whole keys from the nodes' disks.
 /// `keys` includes those that an earlier run has split, because that run may have died before this step.
 async fn finish_split(
-    client: &ClusterClient,
+    client: &CheckedClient,
     importer: &Importer,
     keys: &[PublicKey],
     console: &dyn Console,
@@ -263,7 +263,7 @@ async fn finish_split(
 
 async fn connect(
     request: &ImportRequest,
-    client: &ClusterClient,
+    client: &CheckedClient,
     console: &dyn Console,
 ) -> JobResult<Importer> {
     let mut importer = request.supply.importer(client).await?;
@@ -282,7 +282,7 @@ async fn connect(
 
 /// Checks with one key that the cluster accepts imports at all, so as to fail before minutes of decryption.
 /// Any error but status 409 is left to the import itself, which retries.
-async fn check_imports_are_accepted(client: &ClusterClient, key: Option<&PublicKey>) -> Result<()> {
+async fn check_imports_are_accepted(client: &CheckedClient, key: Option<&PublicKey>) -> Result<()> {
     let Some(key) = key else {
         return Ok(());
     };

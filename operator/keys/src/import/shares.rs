@@ -1,7 +1,7 @@
 //! Compares the administrator's list of holders with the cluster's voters before an import. The list alone
 //! decides who gets a share, so an outdated one would split keys among the wrong hosts.
 
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_client::cross_check::{self, View};
 use consigner_rules::threshold::view::KeyView;
 use consigner_wire::ClusterStatus;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 const TWO_OF_THREE: &str =
     "with only three holders, an intruder on one host can get validators slashed";
 
-pub(super) async fn warnings(client: &ClusterClient, view: &View) -> Vec<String> {
+pub(super) async fn warnings(client: &CheckedClient, view: &View) -> Vec<String> {
     let mut warnings = view.doubts();
     if view.keys().values().any(KeyView::loses_fourth_holder) {
         warnings.push(TWO_OF_THREE.to_owned());
@@ -23,7 +23,7 @@ pub(super) async fn warnings(client: &ClusterClient, view: &View) -> Vec<String>
 
 /// The ids of the voters. They come from the log, which any member can write, so they must never decide who
 /// gets a share.
-async fn voters(client: &ClusterClient) -> Option<BTreeSet<u64>> {
+async fn voters(client: &CheckedClient) -> Option<BTreeSet<u64>> {
     let read =
         |status: &ClusterStatus| Some(status.reports().next()?.voters.iter().copied().collect());
     let voters = cross_check::status_fact(client, read).await.ok()?;
@@ -32,7 +32,7 @@ async fn voters(client: &ClusterClient) -> Option<BTreeSet<u64>> {
 
 /// Returns an objection if the list has only three holders, but the cluster has more voters. Such a list is
 /// outdated or damaged, and would split keys 2 of 3, which does not withstand one intruder.
-pub(super) async fn objection_to_list(client: &ClusterClient, holders: usize) -> Option<String> {
+pub(super) async fn objection_to_list(client: &CheckedClient, holders: usize) -> Option<String> {
     if holders > 3 {
         return None;
     }
@@ -46,7 +46,7 @@ pub(super) async fn objection_to_list(client: &ClusterClient, holders: usize) ->
     })
 }
 
-async fn compare_with_voters(client: &ClusterClient, listed: BTreeSet<u64>) -> Option<String> {
+async fn compare_with_voters(client: &CheckedClient, listed: BTreeSet<u64>) -> Option<String> {
     let voters = voters(client).await?;
     (voters != listed).then(|| {
         format!(

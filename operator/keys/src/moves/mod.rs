@@ -23,13 +23,13 @@ pub use hand_back::hand_back;
 pub use report::{ERROR, LEFT, MOVED, MOVES, MoveReport, UNCHANGED};
 pub use take_over::take_over;
 
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_postgres::web3signer::Web3SignerDb;
 
 /// The two sides of a move.
 pub struct MoveRequest {
     pub database: Web3SignerDb,
-    pub client: ClusterClient,
+    pub client: CheckedClient,
     /// Whether to only report what would move, and change nothing.
     pub dry_run: bool,
 }

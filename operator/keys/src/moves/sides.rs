@@ -3,7 +3,7 @@
 use super::signers::Signers;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_client::ClusterClient;
+use consigner_client::CheckedClient;
 use consigner_client::cross_check::View;
 use consigner_client::cross_check::history::{self, KeySelection};
 use consigner_client::job::JobResult;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(super) struct Sides {
     pub(super) database: Web3SignerDb,
     pub(super) web3signer_records: SignerRecords,
-    pub(super) client: ClusterClient,
+    pub(super) client: CheckedClient,
     /// The cluster's instance id.
     pub(super) cluster: String,
     pub(super) signers: Arc<Signers>,
@@ -49,7 +49,7 @@ impl Sides {
 impl Sides {
     pub(super) async fn read(
         database: Web3SignerDb,
-        client: ClusterClient,
+        client: CheckedClient,
         way: Way,
     ) -> JobResult<Self> {
         let web3signer_records = web3signer::read(&database).await?;
@@ -80,7 +80,7 @@ impl Sides {
 /// Returns the cluster's history of these keys. Fails if the keys cannot move: the cluster is on
 /// another chain, is still waiting for its floor to be set, or denies this operator access to them.
 pub(super) async fn fetch_cluster_history(
-    client: &ClusterClient,
+    client: &CheckedClient,
     keys: &[PublicKey],
     web3signer_root: Option<Root>,
 ) -> Result<Interchange> {

@@ -393,6 +393,7 @@ impl Intrusion {
 
         // Not even a client that follows redirects lets another holder answer in its place.
         let following = self.admin_at(2).following_redirects(true);
+        let following = following.clone().into();
         let import = keys::import(
             &following,
             &[&cluster.secrets[0]],

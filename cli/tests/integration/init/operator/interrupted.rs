@@ -28,6 +28,7 @@ async fn a_key_does_not_arrive_after_its_import_was_given_up() {
     let keyholder = Frozen::new(cluster.pids("node1")[1]);
     let admin = cluster.admin();
     let secrets = [&cluster.secrets[0]];
+    let admin = admin.into();
     tokio::select! {
         answer = keys::import(&admin, &secrets, None, ImportTerms::default()) => panic!("{answer:?}"),
         () = until_audited("from an operator") => {}

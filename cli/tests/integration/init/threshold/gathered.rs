@@ -70,8 +70,7 @@ async fn repair(cluster: &Cluster, gathered: Gathered, flag: Flag) -> bool {
         histories: None,
         accept: Vec::new(),
     };
-    let client = cluster
-        .admin()
+    let client = consigner_client::CheckedClient::from(cluster.admin())
         .with_old_holders_stopped(flag == Flag::OldHoldersStopped);
     let report = import_gathered(&client, &request, gathered, &Agreeing).await;
     report.is_ok_and(|report| report.is_complete())
