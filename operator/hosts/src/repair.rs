@@ -120,7 +120,12 @@ impl Tools {
         let report = report.map_err(failure_of("keys repair"))?;
         self.console.show(StepResult::Repaired(&report));
         if (job.has_keystores() && report.is_empty()) || !report.is_complete() {
-            bail!("`consigner keys repair` has failed for the reason above");
+            let hint = if job.has_keystores() && !request.interrupted.is_empty() {
+                ". If the keystores lack a key of an interrupted repair, first repeat this without them"
+            } else {
+                ""
+            };
+            bail!("`consigner keys repair` has failed for the reason above{hint}");
         }
         self.erase_batch(goal, job).await?;
         if was_signalled {

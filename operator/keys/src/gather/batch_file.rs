@@ -55,7 +55,7 @@ impl BatchFile {
         Ok(batch)
     }
 
-    /// The validators in the file, if there is one. Their names are not encrypted.
+    /// The public keys in the file, if there is one. They are not encrypted.
     pub fn keys_in(path: &Path) -> Result<BTreeSet<PublicKey>> {
         Ok(read(path)?.into_keys().collect())
     }
@@ -124,7 +124,14 @@ fn read(path: &Path) -> Result<BTreeMap<PublicKey, SealedKey>> {
     }
     let decode =
         || -> Result<Vec<SealedKey>> { Ok(codec::decode(&file::read(path, FILE_BYTES_MAX)?)?) };
-    let sealed = decode().with_context(|| format!("{} cannot be read", path.display()))?;
+    let sealed = match decode() {
+        Ok(sealed) => sealed,
+        Err(error) => bail!(
+            "{} cannot be read: {error}. If it is damaged, move it away, and repeat this with --fresh-shares. \
+             Name the keystores if a key then has too few shares",
+            path.display()
+        ),
+    };
     Ok(sealed
         .into_iter()
         .map(|key| (key.public_key, key))
