@@ -1,4 +1,4 @@
-//! The seed of property and chaos tests. It is fixed, so a commit that passed once passes again;
+//! The seed of property and chaos tests. It is fixed for each commit, so one that passed once passes again;
 //! the scheduled run chooses another each time.
 
 use proptest::test_runner::{Config, RngSeed};
@@ -9,11 +9,27 @@ use std::ops::Range;
 const VARIABLES: [&str; 2] = ["CONSIGNER_TEST_SEED", "CONSIGNER_CHAOS_SEED"];
 
 /// The seed of this run. It is printed, so the output of a failed test says how to repeat it.
+pub fn seed() -> u64 {
+    seed_or(1)
+}
+
+/// Like [`seed`], for a test that can try only a small sample of its cases. By default the seed follows from the
+/// commit's files, so that each commit tries another sample.
+pub fn seed_of_commit() -> u64 {
+    let git = crate::process::command("git")
+        .args(["-C", env!("CARGO_MANIFEST_DIR"), "rev-parse", "HEAD^{tree}"])
+        .output();
+    let tree = git.map(|git| git.stdout).unwrap_or_default();
+    let mut hasher = DefaultHasher::new();
+    hasher.write(&tree);
+    seed_or(hasher.finish() % (1 << 32))
+}
+
 #[expect(
     clippy::print_stdout,
     reason = "the harness shows it if the test fails"
 )]
-pub fn seed() -> u64 {
+fn seed_or(default: u64) -> u64 {
     let chosen = VARIABLES
         .iter()
         .find_map(|name| Some((name, std::env::var(name).ok()?)));
@@ -21,7 +37,7 @@ pub fn seed() -> u64 {
         Some((name, text)) => text
             .parse()
             .unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")),
-        None => 1,
+        None => default,
     };
 
     println!("to repeat this run, set {}={seed}", VARIABLES[0]);

@@ -6,6 +6,7 @@ use super::threshold::cluster::Cluster;
 use super::threshold::relay::{listen_as, pass_on};
 use crate::common::START;
 use bytes::Bytes;
+use consigner_base::host;
 use consigner_base::time::now_ms;
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_keys::keyholder::shares::{KeyReport, Order, OrderAnswer};
@@ -57,7 +58,7 @@ pub struct Front {
 impl Front {
     /// Serves the administrators with these folders, until it is closed or its runtime ends.
     pub async fn serve(site: &Site, folders: &[&str]) -> Arc<Self> {
-        let node_address = format!("127.0.0.1:{}", reserve_port());
+        let node_address = format!("{}:{}", host::of(&site.host(1)), reserve_port());
         let caller = |folder: &&str| {
             let name = folder.trim_start_matches("admins/").to_owned();
             (name, site.client(folder, &node_address))
@@ -105,9 +106,22 @@ impl Front {
     pub fn run_command(&self, site: &Site, node: &str) -> Command {
         let mut run = site.run_command(node);
         if node == "node1" {
-            run.env("CONSIGNER_API_LISTEN", &self.node_address);
+            run.envs(self.variable());
         }
         run
+    }
+
+    /// The variable that moves the first node behind this front, unless that is closed.
+    pub fn variable(&self) -> Option<(&str, &str)> {
+        let variable = ("CONSIGNER_API_LISTEN", self.node_address.as_str());
+        (!self.closing.is_cancelled()).then_some(variable)
+    }
+
+    pub fn handle(&self, call: Call) -> Handling {
+        match self.meddler.lock().unwrap().as_mut() {
+            Some(meddle) => meddle(call),
+            None => Handling::Forward(Box::new(Some)),
+        }
     }
 
     pub fn meddle(&self, meddler: impl FnMut(Call) -> Handling + Send + 'static) {
@@ -151,16 +165,9 @@ impl Front {
             body: serde_json::from_slice(&body).unwrap_or_default(),
         };
 
-        let handling = self
-            .meddler
-            .lock()
-            .unwrap()
-            .as_mut()
-            .map(|meddle| meddle(call));
-        let answer = match handling {
-            None => Some(self.forward(head, body).await),
-            Some(Handling::Forward(edit)) => edit(self.forward(head, body).await),
-            Some(Handling::Answer(answer)) => answer,
+        let answer = match self.handle(call) {
+            Handling::Forward(edit) => edit(self.forward(head, body).await),
+            Handling::Answer(answer) => answer,
         };
         match answer {
             Some(answer) => Ok(pass_on(answer)),

@@ -40,6 +40,8 @@ pub struct Site {
     processes: BTreeMap<String, Process>,
     dir: tempfile::TempDir,
     base_port: u16,
+    /// Whether the nodes are on the hosts of `machines.sh`.
+    pub has_machines: bool,
 }
 
 impl Site {
@@ -50,6 +52,7 @@ impl Site {
             processes: BTreeMap::new(),
             dir,
             base_port: reserve_nodes(5),
+            has_machines: false,
         }
     }
 
@@ -70,8 +73,11 @@ impl Site {
         .unwrap();
     }
 
-    /// The loopback address of the node at this place, from 1 to 5.
+    /// The address of the node at this place, from 1 to 5.
     pub fn host(&self, place: u16) -> String {
+        if self.has_machines {
+            return format!("10.0.0.{place}:9000");
+        }
         format!("127.0.0.1:{}", self.base_port + 10 * (place - 1))
     }
 

@@ -2,12 +2,19 @@
 
 use super::change::Change;
 use super::liar::{Lie, Scope};
-use super::scenes::Scene;
+use super::scenes::{SCENES, Scene};
+use super::text::LINES;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-/// The lies for each scene, unless `CONSIGNER_LIES` says otherwise.
+const AMOUNT: &str = "CONSIGNER_LIES";
+const PREFIXES: &str = "CONSIGNER_LIES_ONLY";
+
+/// The lies for each scene, unless [`AMOUNT`] says otherwise.
 const SAMPLE: usize = 1;
+
+/// How many of the scenes on machines that sample has, since each takes minutes.
+const SCENES_ON_MACHINES: usize = 2;
 
 /// How many other trials cost as much as one that changes hosts, which takes up to a minute.
 const HOSTS_COST: usize = 100;
@@ -28,10 +35,10 @@ pub struct Choice {
 
 impl Choice {
     pub fn from_environment() -> Self {
-        let amount = std::env::var("CONSIGNER_LIES").unwrap_or_else(|_| SAMPLE.to_string());
-        let prefixes = std::env::var("CONSIGNER_LIES_ONLY").unwrap_or_default();
-        Self {
-            seed: consigner_testkit::seed::seed(),
+        let amount = std::env::var(AMOUNT).unwrap_or_else(|_| SAMPLE.to_string());
+        let prefixes = std::env::var(PREFIXES).unwrap_or_default();
+        let choice = Self {
+            seed: consigner_testkit::seed::seed_of_commit(),
             amount: match amount.split_once('/') {
                 Some((piece, pieces)) => {
                     Amount::Piece(piece.parse().unwrap(), pieces.parse().unwrap())
@@ -39,10 +46,30 @@ impl Choice {
                 None => Amount::Sample(amount.parse().unwrap()),
             },
             prefixes: prefixes.split('|').map(str::to_owned).collect(),
-        }
+        };
+        let names_a_scene = SCENES.iter().any(|scene| choice.includes(scene));
+        assert!(names_a_scene, "{PREFIXES} names no scene");
+        choice
     }
 
-    pub fn includes(&self, scene: &Scene) -> bool {
+    /// The variables with which another process makes the same choice.
+    pub fn variables(&self) -> Vec<(&'static str, String)> {
+        let given = [AMOUNT, PREFIXES].map(|name| Some((name, std::env::var(name).ok()?)));
+        let seed = ("CONSIGNER_TEST_SEED", self.seed.to_string());
+        given.into_iter().flatten().chain([seed]).collect()
+    }
+
+    pub fn scenes(&self, on_machines: bool) -> Vec<&'static Scene> {
+        let mut scenes: Vec<_> = SCENES.iter().collect();
+        scenes.retain(|scene| scene.is_on_machines() == on_machines && self.includes(scene));
+        if on_machines && matches!(self.amount, Amount::Sample(SAMPLE)) {
+            scenes.sort_by_key(|scene| hash(self.seed, scene.name));
+            scenes.truncate(SCENES_ON_MACHINES);
+        }
+        scenes
+    }
+
+    fn includes(&self, scene: &Scene) -> bool {
         let name = format!("{}:", scene.name);
         self.prefixes
             .iter()
@@ -95,7 +122,9 @@ impl Choice {
 }
 
 fn family(lie: &Lie) -> &'static str {
-    match lie.change {
+    match &lie.change {
+        _ if lie.lasts() => "lasting",
+        Change::Edited(path, _) if path.contains(LINES) => "lines",
         Change::Lost(_) | Change::Refused(_) => "errors",
         Change::Feigned => "orders",
         Change::Outdated | Change::Emptied => "answers",

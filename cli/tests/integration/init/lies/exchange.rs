@@ -1,6 +1,7 @@
 //! A call and its answer as plain JSON. Nothing here knows a route or a field.
 
 use super::cast::{Cast, Role};
+use super::text;
 use crate::init::front::Call;
 use consigner_net::Response;
 use http::{HeaderName, StatusCode};
@@ -31,7 +32,7 @@ impl Exchange {
         Self {
             route,
             kind,
-            request: unfold(&call.body.to_string(), cast),
+            request: unfold(call.body.to_string().as_bytes(), cast),
             status: StatusCode::OK,
             answer: Value::Null,
         }
@@ -42,7 +43,7 @@ impl Exchange {
         let headers = headers.filter(|(name, _)| name.as_str().starts_with("x-consigner"));
         let headers =
             headers.map(|(name, value)| (name.to_string(), json!(value.to_str().unwrap())));
-        let body = unfold(&String::from_utf8_lossy(&response.body), cast);
+        let body = unfold(&response.body, cast);
         Self {
             status: response.status,
             answer: json!({"headers": headers.into_iter().collect::<Map<_, _>>(), "body": body}),
@@ -60,10 +61,11 @@ impl Exchange {
         });
         let mut body = self.answer["body"].clone();
         fold(&mut body);
+        let body = with_keys(&body.to_string(), cast).parse().unwrap();
         Response {
             status: self.status,
             headers: headers.collect(),
-            body: with_keys(&body.to_string(), cast).into(),
+            body: text::to_bytes(&body).into(),
         }
     }
 
@@ -147,7 +149,7 @@ fn used_fields(value: &Value, depth: usize) -> String {
     format!("({})", names.join(","))
 }
 
-fn unfold(text: &str, cast: &Cast) -> Value {
+fn unfold(bytes: &[u8], cast: &Cast) -> Value {
     fn open(value: &mut Value) {
         let text = value.as_str().filter(|text| text.starts_with(['{', '[']));
         if let Some(inner) = text.and_then(|text| text.parse::<Value>().ok()) {
@@ -155,7 +157,8 @@ fn unfold(text: &str, cast: &Cast) -> Value {
         }
         children_mut(value).into_iter().for_each(open);
     }
-    let mut value = with_roles(text, cast).parse().unwrap_or_default();
+    let value: Value = serde_json::from_slice(bytes).unwrap_or_else(|_| text::to_value(bytes));
+    let mut value = with_roles(&value.to_string(), cast).parse().unwrap();
     open(&mut value);
     value
 }

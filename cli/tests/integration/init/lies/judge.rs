@@ -2,7 +2,7 @@
 
 use super::cast::{Cast, NEWER, OWN, Role};
 use super::lab::{Lab, Said};
-use super::scenes::{Claim, Scene};
+use super::scenes::{Changed, Claim, Scene};
 use super::truth::{Fact, Probe, Truth, allows, silences};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::slashing::History;
@@ -44,6 +44,9 @@ impl Judge<'_> {
             faults.extend(failed.map(|fault| format!("{role:?} {fault}")));
         }
 
+        if let Some(change) = self.scene.changes.filter(|_| self.said.is_success()) {
+            faults.extend(self.check_change(change).await.err());
+        }
         if self.after.invented != self.before.invented {
             faults.push("an honest holder has a record of an invented key".to_owned());
         }
@@ -162,6 +165,36 @@ impl Judge<'_> {
             ),
             Claim::Complete | Claim::FreshShares | Claim::HighWatermark => Ok(()),
         }
+    }
+
+    async fn check_change(&self, change: Changed) -> Verdict {
+        let lab = self.lab;
+        match change {
+            Changed::Backup => {
+                let verify = lab.run("cluster backup verify out.json --passphrase-file PASSPHRASE");
+                let has_one_key = verify.text.contains(" 1 threshold key");
+                require(has_one_key, "the backup has a deleted key")
+            }
+            Changed::DataKey => {
+                let keys = lab.get(2, path::DATA_KEYS).await;
+                let mut keys = keys["data"].as_array().unwrap().iter();
+                let is_new = |key: &Value| key["id"] == self.said.json["data_key"];
+                require(keys.all(is_new), "an old data key is left")
+            }
+            Changed::Token(route) => self.lacks(route, &lab.token).await,
+            Changed::Policy => self.lacks(path::POLICY, "third").await,
+            Changed::Leader => {
+                let status = lab.get(2, path::CLUSTER_STATUS).await;
+                let leader = &status["nodes"][1]["status"]["leader"];
+                require(*leader == 2, "another node leads")
+            }
+        }
+    }
+
+    /// Checks that an honest node does not have `word` in its answer.
+    async fn lacks(&self, route: &str, word: &str) -> Verdict {
+        let answer = self.lab.get(2, route).await.to_string();
+        require(!answer.contains(word), &format!("{route} still has {word}"))
     }
 
     fn check_export(&self, role: Role) -> Verdict {

@@ -1,16 +1,18 @@
 //! Four holders, of which the first stands behind a front, and the operator's commands.
 
+use super::ssh;
 use super::web3signer::Web3Signer;
 use crate::common::START;
 use crate::init::front::{Front, post};
 use crate::init::threshold::cluster::Cluster;
-use consigner_base::time::now_secs;
+use consigner_base::time::{now_ms, now_secs};
 use consigner_client::{CallError, ClusterClient, retry};
 use consigner_dev::signing::Chain;
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::shares::{Order, OrderAnswer};
 use consigner_rules::{Network, PublicKey, Root};
 use consigner_testkit::capacity::wait_for_room;
+use consigner_testkit::need;
 use consigner_testkit::wait::{eventually, until};
 use consigner_wire::path;
 use serde_json::{Value, json};
@@ -31,6 +33,8 @@ pub const SHORT_SLOT_MS: u64 = 10;
 
 const SLOTS_PER_EPOCH: u64 = 32;
 
+const STOP_NODE: &str = "systemctl disable --now consigner";
+
 pub struct Lab {
     pub cluster: Cluster,
     pub front: Arc<Front>,
@@ -38,10 +42,14 @@ pub struct Lab {
     pub slot_ms: u64,
     /// The id of the node at each place.
     pub ids: [u64; 4],
+    /// The id of the node that was made last.
+    pub last_id: u64,
     pub running: BTreeSet<String>,
     /// The keys of all trials on this cluster.
     pub used_keys: BTreeSet<PublicKey>,
     pub restores: usize,
+    /// The id of the last token or join token.
+    pub token: String,
 }
 
 /// How a command has ended.
@@ -62,23 +70,27 @@ impl Said {
 impl Lab {
     pub async fn new(slot_ms: u64) -> Self {
         wait_for_room();
-        Self::install(Cluster::init(4, "--threshold"), slot_ms).await
+        let mut cluster = Cluster::init(4, "--threshold");
+        cluster.site.has_machines = ssh::is_on_machines();
+        Self::install(cluster, slot_ms).await
     }
 
     /// Another cluster on the same ports.
     pub async fn renew(mut self, slot_ms: u64) -> Self {
         self.kill_all();
+        if self.cluster.site.has_machines {
+            (1..=5).for_each(|place| self.wipe(place));
+        }
         self.front.close().await;
         Self::install(self.cluster, slot_ms).await
     }
 
     async fn install(mut cluster: Cluster, slot_ms: u64) -> Self {
         write_directory(&mut cluster, slot_ms);
-        // The hosts keep their settings, so their holders do not know this operator.
         let site = &cluster.site;
         site.shell("tar -cf settings.tar cluster/node?/consigner.yaml");
         site.ends(0, "init admin --dir cluster second");
-        site.shell("tar -cf updated.tar cluster/node?/consigner.yaml; tar -xf settings.tar");
+        site.write("PASSPHRASE", "a passphrase for the test");
 
         let mut lab = Self {
             front: Front::serve(site, &["admin", "admins/second"]).await,
@@ -86,10 +98,21 @@ impl Lab {
             web3signer: None,
             slot_ms,
             ids: [1, 2, 3, 4],
+            last_id: 4,
             running: BTreeSet::new(),
             used_keys: BTreeSet::new(),
             restores: 0,
+            token: String::new(),
         };
+        if lab.cluster.site.has_machines {
+            ssh::serve(&lab.front);
+            lab.apply();
+            return lab;
+        }
+
+        // The hosts keep their settings, so their holders do not know the second operator.
+        let site = &lab.cluster.site;
+        site.shell("tar -cf updated.tar cluster/node?/consigner.yaml; tar -xf settings.tar");
         lab.cluster.nodes().iter().for_each(|node| lab.start(node));
         let site = &lab.cluster.site;
         site.shell("tar -xf updated.tar");
@@ -97,6 +120,40 @@ impl Lab {
         lab.cluster.until_ready();
         site.ends(0, "policy apply --dir cluster --grant second=operator");
         lab
+    }
+
+    /// Brings the machines in line with the directory.
+    pub fn apply(&self) {
+        let line = format!("apply --dir cluster --yes {}", ssh::PACKAGE);
+        self.cluster.site.ends(0, &line);
+    }
+
+    /// Runs a command on the machine at this place, past the front. Returns whether it has succeeded.
+    pub fn on(&self, place: u16, line: &str) -> bool {
+        let mut ssh = need::command("ssh");
+        let output = ssh.arg(format!("10.0.0.{place}")).arg(line).output();
+        output.unwrap().status.success()
+    }
+
+    /// Leaves the machine at this place without a node, and without the files of any former one.
+    pub fn wipe(&self, place: u16) {
+        let erase = "rm -rf /etc/consigner/* /var/lib/consigner/* /var/lib/consigner-*";
+        assert!(self.on(place, &format!("{STOP_NODE} && {erase}")));
+    }
+
+    /// Replaces `{token}` or `{join-token}` in `text` with the id of a new one.
+    pub async fn with_new_token(&mut self, text: &str) -> String {
+        let token = json!({"name": format!("token-{}", now_ms()), "roles": ["viewer"]});
+        let kinds = [
+            ("{token}", path::TOKENS, token),
+            ("{join-token}", path::JOIN_TOKENS, json!({"node": 99})),
+        ];
+        let Some((gap, route, request)) = kinds.iter().find(|(gap, ..)| text.contains(gap)) else {
+            return text.to_owned();
+        };
+        let created = post(&self.node(2), route, request).await;
+        self.token = created["id"].as_str().unwrap().to_owned();
+        text.replace(gap, &self.token)
     }
 
     pub fn root(&self) -> Root {
@@ -152,6 +209,9 @@ impl Lab {
     }
 
     pub fn kill_all(&mut self) {
+        if self.cluster.site.has_machines {
+            assert!(PLACES.iter().all(|place| self.on(*place, STOP_NODE)));
+        }
         self.running.clone().iter().for_each(|node| self.kill(node));
     }
 

@@ -9,12 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-/// A lie ends once a command has made this many more calls of a kind than in the honest run. The
-/// command would otherwise repeat its call for a minute.
+/// Unless a lie lasts, it ends once a command has made this many more calls of a kind than in the
+/// honest run. The command would otherwise repeat its call for a minute.
 const REPEATS_MAX: usize = 4;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
+    /// Like `All`, but the lie never ends, not even when the operator repeats the command.
+    Always,
     All,
     Kind(String),
     /// One call of that kind, counted from 0.
@@ -27,10 +29,17 @@ pub struct Lie {
     pub change: Change,
 }
 
+impl Lie {
+    pub fn lasts(&self) -> bool {
+        self.scope == Scope::Always
+    }
+}
+
 impl fmt::Display for Lie {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let change = format!("{:?}", self.change).replace('"', "");
         match &self.scope {
+            Scope::Always => write!(out, "{change} for ever"),
             Scope::All => write!(out, "{change} in all answers"),
             Scope::Kind(kind) => write!(out, "{change} in every {kind}"),
             Scope::Call(kind, number) => write!(out, "{change} in call {number} of {kind}"),
@@ -41,7 +50,7 @@ impl fmt::Display for Lie {
 impl Scope {
     fn covers(&self, kind: &str, number: usize) -> bool {
         match self {
-            Self::All => true,
+            Self::Always | Self::All => true,
             Self::Kind(own) => own == kind,
             Self::Call(own, own_number) => own == kind && *own_number == number,
         }
@@ -90,8 +99,8 @@ impl Recording {
 
         let mut lies = Vec::new();
         for (change, kinds) in altered {
-            // A lie can lead to calls that the honest run lacks, so the widest scope always counts.
-            let mut scopes = vec![Scope::All];
+            // A lie can lead to calls that the honest run lacks, so the widest scopes always count.
+            let mut scopes = vec![Scope::Always, Scope::All];
             for (kind, numbers) in &kinds {
                 scopes.extend((kinds.len() > 1).then(|| Scope::Kind(kind.to_string())));
                 let single = numbers.iter().filter(|_| numbers.len() > 1);
@@ -178,7 +187,8 @@ impl Liar {
             .filter(|other| other.kind == exchange.kind)
             .collect();
         let lie = self.lie.as_ref().filter(|lie| {
-            lie.scope.covers(&exchange.kind, number) && number < recorded.len() + REPEATS_MAX
+            let goes_on = lie.lasts() || number < recorded.len() + REPEATS_MAX;
+            goes_on && lie.scope.covers(&exchange.kind, number)
         });
         let change = lie.map(|lie| lie.change.clone());
 

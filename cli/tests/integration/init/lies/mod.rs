@@ -1,6 +1,6 @@
 //! One of four hosts lies to the operator's commands, and the test has no list of lies. It runs
-//! each scene honestly, records what that host answers, and runs it again for each mechanical change
-//! to those answers. Whatever the change:
+//! each scene honestly, records what that host answers by its API and over SSH, and runs it again for
+//! each mechanical change to those answers. Whatever the change:
 //!
 //! 1. the holders would sign nothing that they refuse both before the command and after an honest
 //!    run, and the host's word is not written to them;
@@ -24,6 +24,8 @@ mod judge;
 mod lab;
 mod liar;
 mod scenes;
+mod ssh;
+mod text;
 mod trial;
 mod truth;
 mod web3signer;
@@ -33,7 +35,7 @@ use change::Words;
 use choice::Choice;
 use lab::{LONG_SLOT_MS, Lab, SHORT_SLOT_MS};
 use liar::Lie;
-use scenes::{SCENES, Scene};
+use scenes::Scene;
 use std::time::Instant;
 use trial::{Outcome, Reference, Trial};
 
@@ -47,11 +49,26 @@ const RESTORES_MAX: usize = 5;
 #[ignore = "needs Postgres"]
 async fn no_command_believes_one_host() {
     let choice = Choice::from_environment();
+    play_all(&choice, &choice.scenes(false)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, iproute2, HAProxy and curl"]
+async fn no_job_on_machines_believes_one_host() {
+    let choice = Choice::from_environment();
+    let scenes = choice.scenes(true);
+    if ssh::is_on_machines() || scenes.is_empty() {
+        return play_all(&choice, &scenes).await;
+    }
+    print!("{}", ssh::rerun_on_machines(&choice.variables()));
+}
+
+async fn play_all(choice: &Choice, scenes: &[&'static Scene]) {
     let mut run = Run::default();
     let mut words = Words::default();
     let mut tried = 0;
 
-    for scene in SCENES.iter().filter(|scene| choice.includes(scene)) {
+    for scene in scenes {
         let began = Instant::now();
         run.prepare(scene).await;
         let lies = run.reference.as_ref().unwrap().recording.lies(&mut words);
@@ -78,7 +95,7 @@ async fn no_command_believes_one_host() {
         "to repeat a trial, put its name into CONSIGNER_LIES_ONLY:\n{}",
         run.failures.join("\n")
     );
-    assert!(tried > 0, "no lie was chosen");
+    assert!(tried > 0 || scenes.is_empty(), "no lie was chosen");
 }
 
 #[derive(Default)]

@@ -4,6 +4,7 @@ use super::cast::Role::{
     self, Deleted, DeletedInLog, Foreign, Held, Leaving, Logged, Quiet, Relisted, RelistedInLog,
     Short, Stray, Voting, Whole,
 };
+use consigner_wire::path;
 
 /// What the operator concludes from exit code 0, apart from the status of each key.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,6 +25,21 @@ pub enum Claim {
     Resumed,
 }
 
+/// What the operator concludes from exit code 0 about something else than a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Changed {
+    /// The backup `out.json` has the cluster's one key, and no other.
+    Backup,
+    /// The nodes have no data key but the printed one.
+    DataKey,
+    /// The list at this route lacks the token.
+    Token(&'static str),
+    /// The policy does not name `third`.
+    Policy,
+    /// The second node leads.
+    Leader,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Setting {
     Script,
@@ -35,11 +51,27 @@ pub enum Setting {
     LostHost,
     /// The cluster is lost, but its disks are left.
     LostCluster,
+    /// The nodes are on machines, which the job reaches over SSH.
+    Machines(Before),
+}
+
+/// What has happened to the machines, and what the operator has told the directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Before {
+    Nothing,
+    /// The last of four is lost, and is to be replaced.
+    LostHost,
+    /// There are three, and a fourth is to join.
+    NewHost,
+    /// There are five, and the last is to leave.
+    LeavingHost,
+    /// The cluster is lost, and so is the last disk.
+    LostCluster,
 }
 
 pub struct Scene {
     pub name: &'static str,
-    /// Commands, joined by `&&`. A role in braces stands for its key.
+    /// Commands, joined by `&&`. A role in braces stands for its key, and `{wait}` for the operator's patience.
     pub script: &'static str,
     pub setting: Setting,
     pub roles: &'static [Role],
@@ -48,13 +80,18 @@ pub struct Scene {
     /// The keys that may begin to sign here.
     pub arriving: &'static [Role],
     pub claims: &'static [Claim],
+    pub changes: Option<Changed>,
     /// Whether it ends with exit code 0 if no host lies.
     pub succeeds: bool,
 }
 
 impl Scene {
     pub const fn changes_hosts(&self) -> bool {
-        matches!(self.setting, Setting::LostHost | Setting::LostCluster)
+        matches!(self.setting, Setting::LostHost | Setting::LostCluster) || self.is_on_machines()
+    }
+
+    pub const fn is_on_machines(&self) -> bool {
+        matches!(self.setting, Setting::Machines(_))
     }
 }
 
@@ -66,7 +103,17 @@ const PLAIN: Scene = Scene {
     newer: &[],
     arriving: &[],
     claims: &[],
+    changes: None,
     succeeds: true,
+};
+
+/// No job on machines is given keystores.
+const APPLY: Scene = Scene {
+    script: "apply",
+    setting: Setting::Machines(Before::Nothing),
+    roles: &[Held, Deleted, DeletedInLog],
+    claims: &[Claim::Complete, Claim::FreshShares],
+    ..PLAIN
 };
 
 pub const REPAIR: &str = "keys repair --web3signer-config keys";
@@ -284,6 +331,45 @@ pub const SCENES: &[Scene] = &[
         ..PLAIN
     },
     Scene {
+        name: "backup",
+        script: "cluster backup --to earlier --passphrase-file PASSPHRASE && keys delete {Leaving} \
+                 --slashing-protection-out history && cluster backup --to out.json --passphrase-file PASSPHRASE",
+        roles: &[Held, Leaving],
+        changes: Some(Changed::Backup),
+        ..PLAIN
+    },
+    Scene {
+        name: "rewrap",
+        script: "keys rewrap --force-new-data-key --patience {wait}",
+        claims: &[Claim::Complete],
+        changes: Some(Changed::DataKey),
+        ..PLAIN
+    },
+    Scene {
+        name: "revoke-token",
+        script: "policy token revoke {token}",
+        changes: Some(Changed::Token(path::TOKENS)),
+        ..PLAIN
+    },
+    Scene {
+        name: "revoke-join-token",
+        script: "cluster join-token --revoke {join-token}",
+        changes: Some(Changed::Token(path::JOIN_TOKENS)),
+        ..PLAIN
+    },
+    Scene {
+        name: "withdraw",
+        script: "policy apply --grant third=viewer && policy apply --withdraw third",
+        changes: Some(Changed::Policy),
+        ..PLAIN
+    },
+    Scene {
+        name: "transfer-leader",
+        script: "cluster transfer-leader --to 3 && cluster transfer-leader --to 2",
+        changes: Some(Changed::Leader),
+        ..PLAIN
+    },
+    Scene {
         name: "remove-needed-host",
         script: "cluster remove --id 2",
         roles: &[Held, Short],
@@ -301,7 +387,7 @@ pub const SCENES: &[Scene] = &[
     Scene {
         name: "restore",
         script: "restore --yes --backup BACKUP --passphrase-file PASSPHRASE --web3signer-config keys \
-                 --deleted {Leaving} --interchange newer.json --allow-future",
+                 --deleted {Leaving} --interchange newer.json --allow-future --wait {wait}",
         setting: Setting::LostCluster,
         roles: &[Held, Leaving, Quiet, Foreign],
         newer: &[Held],
@@ -313,6 +399,40 @@ pub const SCENES: &[Scene] = &[
         script: "cluster resume --justified-epoch 1",
         roles: &[Quiet, Voting],
         succeeds: false,
+        ..PLAIN
+    },
+    Scene {
+        name: "apply-restart",
+        script: "apply --restart",
+        claims: &[Claim::Complete],
+        ..APPLY
+    },
+    Scene {
+        name: "apply-fresh-shares",
+        script: "apply --fresh-shares",
+        ..APPLY
+    },
+    Scene {
+        name: "apply-replace",
+        setting: Setting::Machines(Before::LostHost),
+        ..APPLY
+    },
+    Scene {
+        name: "apply-add",
+        setting: Setting::Machines(Before::NewHost),
+        ..APPLY
+    },
+    Scene {
+        name: "apply-remove",
+        setting: Setting::Machines(Before::LeavingHost),
+        ..APPLY
+    },
+    Scene {
+        name: "restore-machines",
+        script: "restore --backup BACKUP --passphrase-file PASSPHRASE --deleted {Leaving}",
+        setting: Setting::Machines(Before::LostCluster),
+        roles: &[Held, Leaving, Quiet, Deleted],
+        claims: &[Claim::Complete, Claim::Resumed],
         ..PLAIN
     },
 ];

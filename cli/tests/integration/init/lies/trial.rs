@@ -5,7 +5,8 @@ use super::exchange::{Exchange, with_keys, with_roles};
 use super::judge::Judge;
 use super::lab::{Lab, Said};
 use super::liar::{Liar, Lie, Recording};
-use super::scenes::{Claim, REPAIR, Scene, Setting};
+use super::scenes::{Before, Claim, REPAIR, Scene, Setting};
+use super::ssh::PACKAGE;
 use super::truth::{Fact, Probe, Truth};
 use super::web3signer::Web3Signer;
 use crate::init::front::post;
@@ -16,10 +17,10 @@ use std::sync::Arc;
 
 const MAY_ASK: [&str; 3] = ["keys import", "keys repair", "cluster resume"];
 
-const PATIENT: &str = "--wait 2min";
+const PATIENT: &str = "2min";
 
 /// A lie may keep a command waiting, and any command may fail under one.
-const HASTY: &str = "--wait 5s";
+const HASTY: &str = "5s";
 
 /// What an honest run has shown.
 pub struct Reference {
@@ -68,8 +69,12 @@ impl Trial {
         let mut before = Truth::ask(lab, &cast).await;
         let mut steps = String::new();
         match scene.setting {
-            Setting::LostHost => steps = lab.lose_host(4).await,
-            Setting::LostCluster => {
+            Setting::LostHost | Setting::Machines(Before::LostHost) => {
+                steps = lab.lose_host(4).await;
+            }
+            Setting::Machines(Before::NewHost) => lab.prepare_addition(),
+            Setting::Machines(Before::LeavingHost) => lab.prepare_removal(),
+            Setting::LostCluster | Setting::Machines(Before::LostCluster) => {
                 lab.lose_cluster();
                 // A lost cluster signs nothing, and only the keys that stay may begin again.
                 before.facts.retain(|(role, fact)| {
@@ -78,7 +83,10 @@ impl Trial {
                     stays || !matches!(fact, Fact::HoldersSign(_))
                 });
             }
-            Setting::Script | Setting::Terminal | Setting::Web3Signer => {}
+            Setting::Script
+            | Setting::Terminal
+            | Setting::Web3Signer
+            | Setting::Machines(Before::Nothing) => {}
         }
         Self {
             scene,
@@ -102,9 +110,14 @@ impl Trial {
             .unwrap_or_default();
         let records = self.logged_records(lab).await;
         let liar = Liar::take_over(&lab.front, lie, &recording, &self.cast);
-        let said = self
+        let mut said = self
             .act(lab, if lie.is_some() { HASTY } else { PATIENT })
             .await;
+        if !said.is_success() && lie.is_some_and(Lie::lasts) {
+            let earlier = said.text;
+            said = self.act(lab, HASTY).await;
+            said.text.insert_str(0, &earlier);
+        }
         lab.front.stop_meddling();
 
         let exchanges = std::mem::take(&mut *liar.exchanges.lock().unwrap());
@@ -169,14 +182,18 @@ impl Trial {
             steps = steps.replace("cluster replace", "cluster replace --allow-too-few-holders");
         }
 
-        let said = lab.replace_host(&steps, PATIENT).await;
+        let said = if self.scene.is_on_machines() {
+            lab.run("apply --dir cluster --yes")
+        } else {
+            lab.replace_host(&steps, PATIENT).await
+        };
         let mut outcome = Outcome::default();
         self.check_repair(lab, &said, &before, &mut outcome).await;
         outcome
     }
 
     async fn act(&self, lab: &mut Lab, wait: &str) -> Said {
-        let _is_absent = std::fs::remove_file(lab.cluster.site.path("out.json"));
+        lab.cluster.site.shell("rm -f out.json earlier history");
         let Floor {
             slot,
             source,
@@ -184,6 +201,7 @@ impl Trial {
         } = self.cast.marks(lab, NEWER);
         let marks = format!("--slot {slot} --source {source} --target {target}");
         let script = with_keys(self.scene.script, &self.cast).replace("{marks}", &marks);
+        let script = lab.with_new_token(&script.replace("{wait}", wait)).await;
         let access = if script.contains("--profile") {
             ""
         } else {
@@ -206,7 +224,10 @@ impl Trial {
                     lab.web3signer.as_ref().unwrap().flags()
                 )),
                 Setting::LostHost => lab.replace_host(&self.steps, wait).await,
-                Setting::LostCluster => lab.restore(&format!("{command} {access} {wait}")),
+                Setting::LostCluster => lab.restore(&format!("{command} {access}")),
+                Setting::Machines(_) => {
+                    lab.run(&format!("{command} {access} --yes --wait {wait} {PACKAGE}"))
+                }
             };
             said.text.insert_str(0, &earlier);
             if !said.is_success() {
@@ -233,7 +254,16 @@ impl Trial {
                 .push("the command has crashed, or was misused".to_owned());
         }
 
-        outcome.is_broken = !self.has_all_hosts(lab).await;
+        let has_batch = lab.cluster.site.path("cluster/repair-batch").exists();
+        if has_batch && !said.text.contains("repair-batch") {
+            outcome
+                .faults
+                .push("the batch file is left without a word".to_owned());
+        }
+
+        let may_lose_hosts =
+            self.scene.changes_hosts() || self.scene.script.starts_with("cluster remove");
+        outcome.is_broken = may_lose_hosts && !lab.has_all_hosts().await;
         if outcome.is_broken {
             if said.is_success() || !self.scene.changes_hosts() {
                 outcome
@@ -262,18 +292,6 @@ impl Trial {
         };
         outcome.faults.extend(judge.faults().await);
         Some(after)
-    }
-
-    async fn has_all_hosts(&self, lab: &Lab) -> bool {
-        if !self.scene.changes_hosts() && !self.scene.script.starts_with("cluster remove") {
-            return true;
-        }
-        for id in lab.ids {
-            if !lab.running.contains(&format!("node{id}")) || !lab.is_member(id).await {
-                return false;
-            }
-        }
-        true
     }
 
     /// A real replacement takes too long for each trial, so here the host only stops lying. The
