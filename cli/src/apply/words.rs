@@ -270,7 +270,7 @@ pub(crate) fn describe_remark(remark: &Remark, goal: &Goal) -> String {
         } => format!(
             "node {node} keeps its secrets on {host}, because {}. Mend that, and repeat this",
             shortfall.map_or_else(
-                || "some keys need a repair".to_owned(),
+                || "not all holders confirm that they have new shares".to_owned(),
                 |shortfall| shortfall.to_string()
             )
         ),

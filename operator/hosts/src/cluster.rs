@@ -8,6 +8,7 @@ use consigner_client::cross_check::{self, View};
 use consigner_client::{CallError, CheckedClient, ClusterClient, admin};
 use consigner_safety::hosts::{Capacity, Split};
 use consigner_safety::threshold::threshold;
+use consigner_safety::threshold::view::KeyView;
 use consigner_wire::cluster_health::{ClusterHealth, MemberHealth, Readiness};
 use consigner_wire::holder_health::HolderHealth;
 use consigner_wire::{ClusterStatus, path};
@@ -34,6 +35,8 @@ pub struct Cluster {
     pub capacity: Capacity,
     /// Whether the shares of some key are not with exactly the directory's nodes.
     pub needs_repair: bool,
+    /// Whether the cluster has threshold keys, and its holders have not all confirmed their shares.
+    pub may_need_former_holders: bool,
     /// The problems that members have with their beacon nodes, each with its remedy.
     pub beacon_problems: Vec<String>,
     /// The error of a request to a node or to the holders, if one has failed.
@@ -148,6 +151,7 @@ impl Cluster {
             return;
         }
         self.confirm(status.node, witnesses);
+        self.may_need_former_holders = true;
 
         let reported = self.capacity.splits.first().cloned();
         match View::fetch(client, &[]).await {
@@ -185,6 +189,9 @@ impl Cluster {
         if view.is_forbidden() {
             return;
         }
+
+        self.may_need_former_holders =
+            !view.doubts().is_empty() || !view.select(KeyView::may_need_former_holders).is_empty();
 
         let hosts = view.hosts();
         // For a holder that has not answered, rely on the nodes' report. A holder accepts a new administrator

@@ -75,6 +75,9 @@ impl Actor<'_> {
             if cluster.leader.is_none() || cluster.members.contains_key(&id) {
                 bail!("the cluster does not confirm that node {id} has left");
             }
+            if cluster.may_need_former_holders {
+                bail!("not all holders confirm their shares");
+            }
             let signs = self.capacity_to_keep(cluster).may_stop(&[]);
             signs.context("the other nodes do not sign with every key")
         })

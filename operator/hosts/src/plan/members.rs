@@ -154,12 +154,13 @@ impl Planner<'_> {
     }
 
     /// Plans the erasure of the former nodes' secrets. It waits until the remaining members can sign with every
-    /// key, and no repair is outstanding.
+    /// key, and have all confirmed their shares.
     pub(super) fn erase_nodes(&mut self) {
         if !self.changes_members() {
             return;
         }
-        let is_due = self.facts.cluster.needs_repair || self.options.repair != Repair::IfNeeded;
+        let is_due =
+            self.facts.cluster.may_need_former_holders || self.options.repair != Repair::IfNeeded;
         let lacks_repair = is_due && !self.has_step(|action| *action == Action::Repair);
 
         for (id, host) in self.former_nodes() {

@@ -192,6 +192,18 @@ fn a_former_node_keeps_its_shares_until_the_keys_are_repaired() {
 }
 
 #[test]
+fn a_former_node_keeps_its_shares_while_a_holder_is_silent() {
+    let (mut world, mut directory) = installed(7, true);
+    directory.remove(7);
+    world.voters.remove(&7);
+    world.host("host1").is_off = true;
+
+    let plan = world.plan(&directory, &Options::default()).unwrap();
+
+    assert_eq!(outline(&plan), "stop 7");
+}
+
+#[test]
 fn nothing_is_erased_that_may_exist_only_there() {
     const OLD: &str = "/var/lib/consigner-old";
     let (mut world, mut directory) = with_a_key();

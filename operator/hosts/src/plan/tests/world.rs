@@ -376,6 +376,7 @@ impl World {
                 needed: (2 * dealt.len()).div_ceil(3),
             });
             cluster.needs_repair = cluster.answering == wanted && *dealt != wanted;
+            cluster.may_need_former_holders = cluster.answering != wanted || *dealt != wanted;
         }
         cluster
     }
