@@ -9,6 +9,7 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::{self, escaped};
 use clap::Args;
 use consigner_client::cross_check::resume::Outcome;
+use consigner_directory::restore_record::Record;
 use consigner_operator_cluster::resume::{ResumeRequest, Resumption, resume};
 use consigner_status::{HoldsStatus, ResumeAt};
 use consigner_wire::Resumed;
@@ -72,7 +73,15 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         allow_future: args.allow_future,
         no_other_signer: args.no_other_signer,
     };
-    let resumption = resume(&args.access.admin_client()?, &request, &notify).await?;
+    let client = args.access.admin_client()?;
+    if let Some(dir) = args
+        .access
+        .init_directory()
+        .filter(|_| client.has_threshold_keys())
+    {
+        Record::note_resume(&dir)?;
+    }
+    let resumption = resume(&client, &request, &notify).await?;
 
     warn_of_doubts(&resumption);
     match &resumption {

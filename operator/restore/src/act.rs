@@ -161,7 +161,8 @@ impl<S: Site> Restorer<'_, S> {
 
     async fn resume(&self, plan: &Plan<'_>) -> Result<()> {
         self.check_are_absent(&plan.deleted).await?;
-        if self.await_leader().await?.is_resumed {
+        let job = self.job;
+        if job.accepts_resume(self.await_leader().await?.is_resumed) {
             return Ok(());
         }
 
@@ -181,7 +182,7 @@ impl<S: Site> Restorer<'_, S> {
         };
         let _has_timed_out = retry(OLD_NODE_FADE_TIME, |()| true, is_alone).await;
 
-        let job = self.job;
+        Record::note_resume(&job.goal.dir)?;
         let result = self.tools.resume(&job.goal, &job.resume).await;
         // The job can fail on the holders' floors alone, which the repair sets anew. So the step succeeds if
         // the cluster is resumed.

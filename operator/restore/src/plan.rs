@@ -680,9 +680,11 @@ impl<'a> Planner<'a> {
         if !actions.is_empty() {
             actions.push(Action::Promote);
         }
-        if !progress.is_resumed {
-            actions.push(Action::Resume);
+        if !job.accepts_resume(progress.is_resumed) {
             self.plan.reason_to_wait = self.reason_to_wait();
+        }
+        if !progress.is_resumed || self.plan.reason_to_wait.is_some() {
+            actions.push(Action::Resume);
         }
         let deletes = job.is_yet_to_repair() && !job.record.flags.deleted_by_operator.is_empty();
         actions.extend(deletes.then_some(Action::Delete));

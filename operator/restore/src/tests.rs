@@ -557,6 +557,7 @@ fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
     });
     let mut job = job();
     job.has_shares = true;
+    job.record.is_resume_wanted = true;
     let outcome = |job: &Job| {
         let plan = plan::plan(job, &facts).unwrap();
         let actions = plan.steps.into_iter().map(|step| step.action);
@@ -818,5 +819,29 @@ fn a_restore_that_stops_every_old_node_needs_no_protection_to_resume() {
     "d:1".clone_into(&mut job.goal.nodes[0].peer_addr);
     let mut facts = facts(host(OLD, 1), Some(host(OLD, 2)));
     facts.hosts.insert("c".to_owned(), Ok(host(OLD, 3)));
+    assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
+}
+
+#[test]
+fn a_members_resume_gives_no_key_its_shares_beside_a_lost_node() {
+    let mut job = job();
+    job.has_shares = true;
+    job.switched_off.insert("b".to_owned());
+    job.record.members.insert(OldMember {
+        cluster: OLD,
+        node: 2,
+        peer_addr: "b:1".to_owned(),
+    });
+    let mut facts = facts(host(NEW, 1), None);
+    facts.progress = Some(Progress {
+        is_resumed: true,
+        ..Progress::default()
+    });
+
+    let plan = plan::plan(&job, &facts).unwrap();
+    assert!(plan.reason_to_wait.is_some());
+    assert!(plan.steps.contains(&Step::on_cluster(Action::Resume)));
+
+    job.record.is_resume_wanted = true;
     assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
 }

@@ -97,6 +97,12 @@ pub const fn may_resume_beside_lost_node(old_is_protected: bool, new_is_protecte
     old_is_protected && new_is_protected
 }
 
+/// Whether a resume in the new log shows that the operator has accepted the risk of a lost node. With threshold keys
+/// any member may have written it, so it counts only if it `is_wanted` according to the operator's directory.
+pub const fn is_resume_accepted(is_resumed: bool, awaits_shares: bool, is_wanted: bool) -> bool {
+    is_resumed && (is_wanted || !awaits_shares)
+}
+
 /// A machine on which a restore has put a node, or would have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NewHost {
@@ -131,6 +137,14 @@ mod tests {
         assert!(knows_all_deletions(&members, &[1, 3].into(), 0));
         assert!(!knows_all_deletions(&members, &[1, 4].into(), 0));
         assert!(!knows_all_deletions(&members, &members, LONG_GAP_MS));
+    }
+
+    #[test]
+    fn keys_that_await_shares_need_the_operators_own_resume() {
+        assert!(is_resume_accepted(true, false, false));
+        assert!(is_resume_accepted(true, true, true));
+        assert!(!is_resume_accepted(true, true, false));
+        assert!(!is_resume_accepted(false, false, true));
     }
 
     #[test]

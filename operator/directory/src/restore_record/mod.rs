@@ -43,6 +43,10 @@ pub struct Record {
     /// can add a key to the new log, so the repair deals only these. `None` if 0.5.0 restored that node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub planned_keys: Option<BTreeSet<PublicKey>>,
+    /// Whether the restore or the operator has asked for the resume. The log cannot tell, because any member can
+    /// write one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_resume_wanted: bool,
     /// Every member of an earlier cluster that a directory or a source has named.
     pub members: BTreeSet<OldMember>,
     /// The directories before this one, the latest first.
@@ -137,6 +141,7 @@ impl Record {
         };
         record.used_disks.clear();
         record.planned_keys = None;
+        record.is_resume_wanted = false;
         let deleted_later = std::mem::take(&mut record.deleted_later);
         if is_complete {
             // The state of a completely restored cluster shows what has become of the keys that its restore
@@ -177,6 +182,15 @@ impl Record {
             }
             record.flags.add_deleted_by_operator(keys);
         })
+    }
+
+    /// Notes that the operator wants the cluster resumed, if `dir` has a restore under way.
+    pub fn note_resume(dir: &Path) -> Result<()> {
+        let is_under_way = dir.join(STARTED).exists() && !dir.join(FINISHED).exists();
+        if !is_under_way {
+            return Ok(());
+        }
+        Self::update(dir, |record| record.is_resume_wanted = true)
     }
 
     /// Changes the directory's record, and writes it if it differs.
