@@ -160,9 +160,14 @@ async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
         goal: &goal,
         answer: Ok(()),
     };
-    let Outcome { done, rest, stop } =
-        consigner_hosts::run(&tools, goal.clone(), options, args.dry_run, &mut terminal).await;
+    let Outcome {
+        done,
+        has_failed_repair,
+        rest,
+        stop,
+    } = consigner_hosts::run(&tools, goal.clone(), options, args.dry_run, &mut terminal).await;
     *summary = Summary {
+        is_changed: has_failed_repair || !done.is_empty(),
         done,
         planned: rest.steps,
         left: describe_remarks(&rest.left, &goal),
@@ -170,7 +175,7 @@ async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
     };
     terminal.answer?;
     if let Some(stop) = &stop {
-        return Err(explain_stop(stop, &goal, !summary.done.is_empty()));
+        return Err(explain_stop(stop, &goal, summary.is_changed));
     }
 
     summary.left.extend(lacks_timer.map(|error| {

@@ -13,6 +13,7 @@ use serde_json::json;
 /// What a run has done and has left, in words.
 #[derive(Default)]
 pub(super) struct Summary {
+    pub is_changed: bool,
     pub done: Vec<Step>,
     pub planned: Vec<Step>,
     pub left: Vec<String>,
@@ -55,7 +56,7 @@ impl Operator for Terminal<'_> {
 
 pub(super) fn print_json(summary: &Summary, result: &CommandResult) {
     output::json(&json!({
-        "changed": !summary.done.is_empty(),
+        "changed": summary.is_changed,
         "done": summary.done,
         "planned": summary.planned,
         "left": summary.left,
@@ -66,12 +67,12 @@ pub(super) fn print_json(summary: &Summary, result: &CommandResult) {
 
 pub(super) fn print(summary: &Summary, exit: Exit) {
     let mut lines = steps_by_host(&summary.planned);
-    let verdict = match (summary.done.is_empty(), exit == Exit::Done) {
+    let verdict = match (summary.is_changed, exit == Exit::Done) {
         _ if !summary.planned.is_empty() => "Nothing was changed, because of --dry-run.",
-        (true, true) => "Nothing to do.",
-        (true, false) => "Nothing was changed.",
-        (false, true) => "Done.",
-        (false, false) => "Done in part.",
+        (false, true) => "Nothing to do.",
+        (false, false) => "Nothing was changed.",
+        (true, true) => "Done.",
+        (true, false) => "Done in part.",
     };
     lines.push(verdict.to_owned());
     lines.extend(section(

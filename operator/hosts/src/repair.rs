@@ -100,6 +100,19 @@ impl Tools {
 
     /// Repairs the threshold keys within `scope`. Fails unless every key that needed shares has got them.
     pub async fn repair(&self, goal: &Goal, scope: Scope) -> Result<()> {
+        let result = self.try_to_repair(goal, scope).await;
+        let file = goal.dir.join(REPAIR_BATCH);
+        match result {
+            Err(error) if file.exists() => bail!(
+                "{error}. Some keys may sign nothing until a repair succeeds, and {} may be their only copy, so go \
+                 on with this very directory",
+                file.display()
+            ),
+            result => result,
+        }
+    }
+
+    async fn try_to_repair(&self, goal: &Goal, scope: Scope) -> Result<()> {
         let job = self.repair.as_ref().context("the keys are whole")?;
         let client = connect(goal)?.with_old_holders_stopped(job.are_old_holders_stopped);
         let request = ImportRequest {

@@ -37,6 +37,8 @@ pub trait Operator {
 #[derive(Default)]
 pub struct Outcome {
     pub done: Vec<Step>,
+    /// Whether a repair has failed, which may have erased shares.
+    pub has_failed_repair: bool,
     /// The last plan, without the steps that are done.
     pub rest: Plan,
     pub stop: Option<Stop>,
@@ -220,6 +222,7 @@ impl Run<'_> {
                 notes: &mut self.notes,
             };
             if let Err(error) = actor.take(&step).await {
+                self.outcome.has_failed_repair |= step.action == Action::Repair;
                 if step.action == Action::Repair && self.may_leave_repair() {
                     self.options.repair = Repair::Impossible(error);
                     return Ok(());
