@@ -58,6 +58,9 @@ enum KeysCommand {
     /// Print this host's shares, encrypted, for a repair without keystores
     #[command(hide = true)]
     SendShares(send_shares::SendSharesArgs),
+    /// Print when this host's keyholder last imported or deleted each key, for a restore
+    #[command(hide = true)]
+    SendStops(send_shares::SendStopsArgs),
     /// Move validators, with their signing history, from a running Web3Signer into the cluster
     #[cfg(feature = "postgres")]
     TakeOver(Box<moves::TakeOverArgs>),
@@ -85,6 +88,7 @@ pub async fn main(args: KeysArgs) -> CommandResult {
         KeysCommand::Delete(args) => delete::main(&args).await,
         KeysCommand::Rewrap(args) => rewrap::main(&args).await,
         KeysCommand::SendShares(args) => send_shares::main(&args).await,
+        KeysCommand::SendStops(args) => send_shares::stops(&args),
         #[cfg(feature = "postgres")]
         KeysCommand::TakeOver(args) => moves::take_over(*args).await,
         #[cfg(feature = "postgres")]

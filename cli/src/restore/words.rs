@@ -104,6 +104,17 @@ pub(super) fn describe_problem(problem: &Problem, job: &Job) -> String {
             "{error}. {NO_KEYSTORES}. Or leave out a faulty host with --ignore-disk, and a key that does \
              not belong here with --deleted"
         ),
+        Problem::DeletedAtOldHolders(keys) => {
+            let lines = keys
+                .iter()
+                .map(|(key, hosts)| format!("\n{key}: {}", hosts.join(", ")));
+            format!(
+                "The sources list these keys, but the keyholders on these hosts have deleted them, so they may \
+                 sign elsewhere. Name them with --deleted. If only one host says so, and you know that it is \
+                 wrong, leave it out with --ignore-disk:{}",
+                lines.collect::<String>()
+            )
+        }
         Problem::UnusableDisk { host, path, error } => format!(
             "{path} on {host} cannot be used: {error}. To leave it out, add --ignore-disk {host}"
         ),

@@ -8,6 +8,7 @@ use crate::slot_file::SlotFile;
 use consigner_keys::keyholder::shares::OwnKey;
 use consigner_rules::primitives::{HolderId, OrderId};
 use consigner_rules::slashing::ActiveFloor;
+use consigner_rules::threshold::census::LastStop;
 use consigner_rules::threshold::holder::Record;
 use consigner_rules::threshold::resume::ALL_KEYS;
 use consigner_rules::threshold::{HolderSet, ShareId, Stop};
@@ -41,6 +42,12 @@ pub(crate) struct StoredRecord {
 }
 
 impl StoredRecord {
+    pub(crate) fn last_stop(&self) -> Option<LastStop> {
+        let (_, at_ms, next) = self.last_stop?;
+        let is_deletion = next.is_none();
+        Some(LastStop { at_ms, is_deletion })
+    }
+
     /// The fields that signing needs, which take no allocation.
     pub(crate) fn for_signing(&self) -> Record {
         Record {

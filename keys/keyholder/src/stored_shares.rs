@@ -6,12 +6,14 @@ use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_keys::keyholder::shares::OwnKey;
 use consigner_rules::threshold::ShareId;
-use consigner_rules::{SealedKey, codec};
+use consigner_rules::threshold::census::LastStop;
+use consigner_rules::{PublicKey, SealedKey, codec};
 
 /// The shares that a holder has accepted, and the keys under which they are sealed.
 pub struct StoredShares {
     pub own_keys: Vec<OwnKey>,
     pub shares: Vec<(ShareId, SealedKey)>,
+    pub last_stops: Vec<(PublicKey, LastStop)>,
 }
 
 impl StoredShares {
@@ -30,7 +32,11 @@ impl StoredShares {
                 records.sealed_share(key)?.clone(),
             ))
         });
+        let last_stops = records
+            .all()
+            .filter_map(|(key, record)| Some((*key, record.last_stop()?)));
         Ok(Self {
+            last_stops: last_stops.collect(),
             own_keys: records.own_keys().cloned().collect(),
             shares: shares.collect(),
         })

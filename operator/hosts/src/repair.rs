@@ -5,12 +5,12 @@ use crate::tools::{RepairJob, StepResult, Tools, connect, failure_of};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, durable};
 use consigner_directory::goal::{Goal, REPAIR_BATCH};
-use consigner_operator_keys::gather::{BatchFile, Gatherer};
+use consigner_operator_keys::gather::{BatchFile, Gatherer, LastStops};
 use consigner_operator_keys::import::{ImportRequest, Scope, import, import_gathered};
 use consigner_operator_keys::interrupt;
 use consigner_safety::primitives::PublicKey;
 use consigner_safety::threshold::agreement::WITNESSES;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How many of a host's keys for the batch file are tried, the latest first. Each interrupted run may add one.
 const BATCH_KEYS_MAX: usize = 1_000;
@@ -22,6 +22,8 @@ pub struct SharePlace {
     pub folder: Option<String>,
     /// Whether a wrong share from this host is only left aside, instead of stopping the job.
     pub is_distrusted: bool,
+    /// Whether the host has been dismissed. It gets no password then, because it may be compromised.
+    pub is_dismissed: bool,
 }
 
 impl Tools {
@@ -51,23 +53,15 @@ impl Tools {
         let mut gatherer = Gatherer::new(wanted)?;
         let recipient = format!("{}\n", gatherer.recipient().0);
         let mut failures = String::new();
-        for SharePlace { host, folder, .. } in places {
-            let mut task = vec!["send-shares"];
-            task.extend(folder.as_deref());
-            let output = self
-                .login
-                .data_task(goal, host, &task, recipient.as_bytes());
-            let added = output
-                .await
-                .and_then(|output| gatherer.add(host, &String::from_utf8_lossy(&output)));
-            if let Err(error) = added {
+        for place @ SharePlace { host, .. } in places {
+            let output = self.ask(goal, place, "send-shares", &recipient).await;
+            if let Err(error) = output.and_then(|output| gatherer.add(host, &output)) {
                 failures.push_str(&format!("; {host}: {error}"));
             }
         }
 
-        let distrusted = places.iter().filter(|place| place.is_distrusted);
-        let distrusted: Vec<_> = distrusted.map(|place| place.host.as_str()).collect();
-        let gathered = gatherer.finish(self.open_batch_file(goal, places).await?, &distrusted)?;
+        let batch_file = self.open_batch_file(goal, places).await?;
+        let gathered = gatherer.finish(batch_file, &distrusted(places))?;
         let mut lacking = required
             .iter()
             .filter(|key| !gathered.secrets.contains_key(key));
@@ -79,9 +73,45 @@ impl Tools {
         Ok(())
     }
 
+    /// Those of the `keys` that the holders' files record as deleted, each with the hosts that say so. A host that
+    /// cannot tell is left out, like one that is lost.
+    pub async fn find_deletions(
+        &self,
+        goal: &Goal,
+        places: &[SharePlace],
+        keys: &BTreeSet<PublicKey>,
+    ) -> BTreeMap<PublicKey, Vec<String>> {
+        let mut stops = LastStops::new(keys);
+        for place in places {
+            if let Ok(output) = self.ask(goal, place, "send-stops", "").await {
+                stops.add(&place.host, &output);
+            }
+        }
+        stops.deletions(&distrusted(places))
+    }
+
+    async fn ask(
+        &self,
+        goal: &Goal,
+        place: &SharePlace,
+        task: &str,
+        input: &str,
+    ) -> Result<String> {
+        let passwordless = self.login.without_password();
+        let login = if place.is_dismissed {
+            &passwordless
+        } else {
+            &self.login
+        };
+        let task: Vec<_> = [task].into_iter().chain(place.folder.as_deref()).collect();
+        let output = login.data_task(goal, &place.host, &task, input.as_bytes());
+        Ok(String::from_utf8_lossy(&output.await?).into_owned())
+    }
+
     async fn open_batch_file(&self, goal: &Goal, places: &[SharePlace]) -> Result<BatchFile> {
         let path = goal.dir.join(REPAIR_BATCH);
-        let hosts: BTreeSet<_> = places.iter().map(|place| &place.host).collect();
+        let staying = places.iter().filter(|place| !place.is_dismissed);
+        let hosts: BTreeSet<_> = staying.map(|place| &place.host).collect();
         let mut answers = Vec::new();
         for host in hosts.into_iter().filter(|_| path.exists()) {
             answers.extend(
@@ -183,4 +213,9 @@ impl Tools {
         }
         errors
     }
+}
+
+fn distrusted(places: &[SharePlace]) -> Vec<&str> {
+    let distrusted = places.iter().filter(|place| place.is_distrusted);
+    distrusted.map(|place| place.host.as_str()).collect()
 }

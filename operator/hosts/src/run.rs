@@ -249,7 +249,7 @@ impl Run<'_> {
     }
 
     /// Gathers the keys if the plan has a repair without keystores. That comes before all steps, so that a wrong or
-    /// missing share changes nothing. A host that leaves is not asked, because it may leave for being faulty.
+    /// missing share changes nothing.
     async fn gather_keys(&self, facts: &Facts) -> Result<(), Error> {
         let Self { tools, goal, .. } = self;
         let mut steps = self.outcome.rest.steps.iter();
@@ -262,19 +262,33 @@ impl Run<'_> {
             found.is_ok_and(|found| found.occupant(&goal.cluster, *id) == Occupant::Node(*id))
         };
         let staying = goal.nodes.iter().map(|node| node.id).filter(is_installed);
-        let places: Vec<_> = staying
+        let mut places: Vec<_> = staying
             .map(|id| SharePlace {
                 host: goal.host_of(id).to_owned(),
                 folder: None,
                 is_distrusted: false,
+                is_dismissed: false,
             })
             .collect();
 
         let view = View::fetch(&connect(goal)?, &[]).await?;
         let listed = view.select(|key| key.custody().is_logged());
-        tools
-            .gather(goal, &places, &listed, &view.repairable())
-            .await
+        let required = view.repairable();
+        let result = tools.gather(goal, &places, &listed, &required).await;
+
+        // A host that leaves is asked only if need be, because it may leave for being faulty, and could stall the run.
+        let mut dismissed: Vec<_> = goal.dismissed.values().flatten().collect();
+        dismissed.retain(|host| !goal.has_node_on(host));
+        if result.is_ok() || dismissed.is_empty() {
+            return result;
+        }
+        places.extend(dismissed.into_iter().map(|host| SharePlace {
+            host: host.clone(),
+            folder: None,
+            is_distrusted: true,
+            is_dismissed: true,
+        }));
+        tools.gather(goal, &places, &listed, &required).await
     }
 
     /// Whether the run goes on after a failed repair, which it then reports. One host can make every repair fail,

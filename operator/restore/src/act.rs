@@ -221,6 +221,21 @@ impl<S: Site> Restorer<'_, S> {
         Ok(())
     }
 
+    /// Fails if an old holder records the deletion of a key that the first node is to be restored with.
+    pub async fn check_old_holders(&self, plan: &Plan<'_>, facts: &Facts) -> Result<()> {
+        let Self { tools, job, .. } = *self;
+        // The holders of a trial always keep their files.
+        let Some(keys) = plan.keys_to_deal.as_ref().filter(|_| !job.is_trial) else {
+            return Ok(());
+        };
+        let places = facts.share_places(job);
+        let deletions = tools.find_deletions(&job.goal, &places, keys).await;
+        if deletions.is_empty() {
+            return Ok(());
+        }
+        Err(Problem::DeletedAtOldHolders(deletions))
+    }
+
     /// Gathers the keys from the old holders' shares, if the plan has a repair without keystores.
     ///
     /// Before the first node is restored, every key of the plan must be there, so that a missing share changes

@@ -253,6 +253,7 @@ impl Facts {
                 host: name.clone(),
                 folder,
                 is_distrusted: self.has_started || !job.reads_disk_of(name),
+                is_dismissed: false,
             }));
         }
         places

@@ -8,7 +8,7 @@ use consigner_hosts::plan::Step;
 use consigner_keys::secret_file::SecretVariant;
 use consigner_rules::PublicKey;
 use consigner_rules::primitives::ClusterId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
@@ -71,6 +71,8 @@ pub enum Problem {
     NoSource,
     /// The operator has given no keystores, and for this reason the hosts' shares do not make the keys.
     KeysNotGathered(Error),
+    /// The sources list these keys, but the keyholders on these hosts have deleted them.
+    DeletedAtOldHolders(BTreeMap<PublicKey, Vec<String>>),
     UnusableDisk {
         host: String,
         path: String,

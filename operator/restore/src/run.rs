@@ -199,6 +199,10 @@ impl<'a, S: Site> Run<'a, S> {
             }
             approved = Some(Approval::of(&plan));
             self.restorer
+                .check_old_holders(&plan, &facts)
+                .await
+                .map_err(|problem| self.refusal(vec![problem]))?;
+            self.restorer
                 .gather_keys(&plan, &facts)
                 .await
                 .map_err(|error| self.refusal(vec![Problem::KeysNotGathered(error)]))?;

@@ -6,12 +6,13 @@
 //! the cluster's keys, may bring it back after it has moved. So a key in doubt is neither reported
 //! as absent nor repaired.
 
-use super::agreement::WITNESSES;
+use super::agreement::{WITNESSES, reached};
 use super::command::Report;
 use super::{HolderSet, Stop, threshold};
 use crate::clock::CLOCKS_APART_MAX_MS;
 use crate::slashing::FloorCause;
 use crate::timeline::operator::is_long_ago;
+use serde::{Deserialize, Serialize};
 
 /// Whether the cluster has a threshold key, by the log and by the holders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -99,7 +100,7 @@ pub fn may_finish_repair(reports: &[Option<Report>], are_others_stopped: bool) -
 
 /// Whether the holders confirm the key, even if a single one says that it was deleted.
 pub fn is_held_by_most(reports: &[Option<Report>]) -> bool {
-    deletions(reports) < WITNESSES && is_confirmed(reports)
+    !is_deleted(reports) && is_confirmed(reports)
 }
 
 /// Whether an import must judge the key as new although the log lists it, because the holders do
@@ -117,7 +118,7 @@ pub fn doubts_listing(reports: &[Option<Report>], is_repairable: bool) -> bool {
 /// holder that has a record of the key gets only the very order that those two have followed.
 pub fn missed_deletion(reports: &[Option<Report>], position: usize) -> Option<Stop> {
     let Some(last) = &reports[position].as_ref()?.record.last_stop else {
-        return (deletions(reports) >= WITNESSES).then_some(Stop::EARLIER_DELETION);
+        return is_deleted(reports).then_some(Stop::EARLIER_DELETION);
     };
 
     let stops = || {
@@ -139,6 +140,37 @@ pub fn missed_deletion(reports: &[Option<Report>], position: usize) -> Option<St
 /// host.
 pub fn is_unconfirmed_deletion(reports: &[Option<Report>]) -> bool {
     (1..WITNESSES).contains(&deletions(reports))
+}
+
+/// The last order for a key in a holder's file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LastStop {
+    pub at_ms: u64,
+    pub is_deletion: bool,
+}
+
+/// The positions of the hosts whose deletion of a key keeps it out of a restore. `hosts` has the latest order in
+/// each host's files, and whether the operator trusts that host.
+///
+/// The new holders may know nothing of the key, and any member can list it in the log again. A deletion is void
+/// only if two hosts have followed a later import.
+pub fn standing_deletions(hosts: &[(LastStop, bool)]) -> Vec<usize> {
+    let imports = hosts.iter().filter(|(stop, _)| !stop.is_deletion);
+    let imported_at = reached(WITNESSES, imports.map(|(stop, _)| stop.at_ms));
+    let stands = |position: &usize| {
+        let (stop, _) = hosts[*position];
+        stop.is_deletion && imported_at.is_none_or(|at_ms| at_ms <= stop.at_ms)
+    };
+    let positions: Vec<_> = (0..hosts.len()).filter(stands).collect();
+    if positions.len() >= WITNESSES || positions.iter().any(|position| hosts[*position].1) {
+        return positions;
+    }
+    Vec::new()
+}
+
+/// Whether two holders say that the key was deleted.
+pub fn is_deleted(reports: &[Option<Report>]) -> bool {
+    deletions(reports) >= WITNESSES
 }
 
 /// How many more holders may fail before the key stops attesting; `None` if too few can sign now.

@@ -53,3 +53,11 @@ consigner init restore --dir cluster --to restored
 consigner restore --dir restored --yes
 leaves_no_batch restored
 sign >restored.json
+
+# Only the holders know that the key was deleted after the backup.
+consigner cluster backup --dir restored --to backup --passphrase-file password.txt
+consigner keys delete --dir restored --slashing-protection-out history.json "$PUBKEY"
+for n in 1 2 3 5; do ssh 10.0.0.$n systemctl disable --now consigner; done
+consigner init restore --dir restored --to again
+ends 1 "$PUBKEY: 10.0.0.1, 10.0.0.2" consigner restore --dir again --yes --backup backup --passphrase-file password.txt \
+    --ignore-disk 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.5

@@ -8,6 +8,7 @@ data=$1 old_files=$2 old=$2/latest task=$3
 shift 3
 config=/etc/consigner/consigner.yaml
 batch_keys=/var/lib/consigner-batch-keys
+own_unit_file=/var/lib/consigner-keyholder/watermarks
 
 # text NAME: reports its input.
 text() {
@@ -174,7 +175,13 @@ send_shares() {
     read -r recipient
     if [ $# = 1 ]; then config=$1/config/consigner.yaml data=$1/data; fi
     with_master_key "$config" consigner keys send-shares --config "$config" --to "$recipient" \
-        "$data/keyholder-watermarks" /var/lib/consigner-keyholder/watermarks
+        "$data/keyholder-watermarks" $own_unit_file
+}
+
+# send_stops [FOLDER]
+send_stops() {
+    if [ $# = 1 ]; then data=$1/data; fi
+    consigner keys send-stops "$data/keyholder-watermarks" $own_unit_file
 }
 
 # This file knows what was signed and deleted since the backup.
@@ -198,6 +205,7 @@ forget-watermarks) move_out /var/lib/consigner-keyholder keyholder ;;
 keep-watermarks) keep_watermarks ;;
 restore) restore "$@" ;;
 send-shares) send_shares "$@" ;;
+send-stops) send_stops "$@" ;;
 keep-batch-key) { echo && cat; } >>$batch_keys && sync $batch_keys /var/lib ;;
 send-batch-keys) echo && cat $batch_keys ;;
 erase-batch-keys) if [ -e $batch_keys ]; then shred -n 1 -u $batch_keys; fi ;;

@@ -23,10 +23,7 @@ pub async fn send_shares(
     recipient: &Recipient,
 ) -> Result<String> {
     let mut sent = Vec::new();
-    for path in files.iter().filter(|path| path.exists()) {
-        let read = || StoredShares::parse(&file::read(path, FILE_BYTES_MAX)?);
-        let stored = read().with_context(|| path.display().to_string())?;
-
+    for stored in read_files(files)? {
         for own_key in &stored.own_keys {
             let mut shares = stored
                 .shares
@@ -53,6 +50,19 @@ pub async fn send_shares(
         }
     }
     Ok(format!("{ANSWER_MARK}{}", serde_json::to_string(&sent)?))
+}
+
+/// Reads those of the holders' `files` that exist.
+pub(super) fn read_files(files: &[PathBuf]) -> Result<Vec<StoredShares>> {
+    let read = |path: &PathBuf| {
+        let parse = || StoredShares::parse(&file::read(path, FILE_BYTES_MAX)?);
+        parse().with_context(|| path.display().to_string())
+    };
+    files
+        .iter()
+        .filter(|path| path.exists())
+        .map(read)
+        .collect()
 }
 
 async fn unwrap(config: &SealerConfig, own_key: &OwnKey) -> Result<PlainDataKey> {

@@ -5,11 +5,13 @@
 
 mod batch_file;
 mod host;
+mod stops;
 #[cfg(test)]
 mod tests;
 
 pub use batch_file::BatchFile;
 pub use host::send_shares;
+pub use stops::{LastStops, send_stops};
 
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};

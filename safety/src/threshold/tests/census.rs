@@ -7,7 +7,8 @@ use crate::threshold::census::Custody::{
     self, Absent, Held, PartlyDeleted, Stray, Unconfirmed, Unknown,
 };
 use crate::threshold::census::{
-    floor_keepers, is_floor_stuck, may_finish_repair, may_trust_log, missed_deletion, spare_holders,
+    LastStop, floor_keepers, is_floor_stuck, may_finish_repair, may_trust_log, missed_deletion,
+    spare_holders, standing_deletions,
 };
 use crate::threshold::holder::OrderRefusal;
 use crate::timeline::LONG_GAP_MS;
@@ -271,4 +272,22 @@ fn floors_are_kept_only_by_a_threshold_of_signers_without_a_sign_of_another_sign
 
     edit(&mut reports, 0).record.share.as_mut().unwrap().holders = 1;
     assert_eq!(keepers(&reports), []);
+}
+
+#[test]
+fn a_deletion_in_an_old_holders_file_stands_until_two_hosts_have_a_later_import() {
+    let stop = |at_ms, is_deletion| LastStop { at_ms, is_deletion };
+    let (import, deletion) = (|at_ms| stop(at_ms, false), |at_ms| stop(at_ms, true));
+    for (stops, is_trusted, expected) in [
+        ([import(1), import(1), import(1)], true, vec![]),
+        ([deletion(2), import(1), import(1)], true, vec![0]),
+        ([deletion(2), import(2), import(2)], true, vec![0]),
+        ([deletion(2), import(3), import(3)], true, vec![]),
+        ([import(9), deletion(2), import(1)], true, vec![1]),
+        ([deletion(2), import(1), import(1)], false, vec![]),
+        ([deletion(2), deletion(2), import(9)], false, vec![0, 1]),
+    ] {
+        let positions = standing_deletions(&stops.map(|stop| (stop, is_trusted)));
+        assert_eq!(positions, expected, "{stops:?}, {is_trusted}");
+    }
 }
