@@ -5,7 +5,7 @@
 //! single holder's word by mistake.
 
 use super::census::{
-    Custody, best_dealing, is_floor_stuck, is_held_by_most, is_unconfirmed_deletion,
+    Custody, best_dealing, is_deleted, is_floor_stuck, is_held_by_most, is_unconfirmed_deletion,
     may_finish_repair, may_trust_log, missed_deletion, spare_holders,
 };
 use super::command::{Report, has_enough_holders, is_dealt, may_sign_elsewhere};
@@ -82,6 +82,11 @@ impl KeyView {
     /// Whether any holder says that the key was deleted.
     pub fn may_have_left(&self) -> bool {
         may_sign_elsewhere(&self.reports, None)
+    }
+
+    /// Whether two holders say that the key was deleted.
+    pub fn is_deleted(&self) -> bool {
+        is_deleted(&self.reports)
     }
 
     /// Whether shares may take the place of the whole key. The key signs here already, so that adds

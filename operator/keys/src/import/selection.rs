@@ -17,6 +17,10 @@ const NOT_RESTORED: &str = "the log lists this key, but the restore's sources la
      it gets no shares. If it may sign elsewhere, repeat the restore with --deleted for it. If it belongs \
      here and has no other signer, run `consigner keys import --pubkey-file` for it";
 
+const VANISHED: &str = "the log no longer lists this key, but the holders know of no deletion, so one host may \
+     have taken it out. Erase no old node's files, which may have its last shares. If the key belongs here and \
+     has no other signer, run `consigner keys import --pubkey-file` for it. Otherwise run `consigner keys delete`";
+
 const NOT_HERE: &str = "not a key of this cluster";
 
 /// Which keys of the sources an import covers.
@@ -88,8 +92,22 @@ impl Selection {
                 .extend(whole.into_iter().map(|key| (key, HELD_WHOLE.to_owned())));
         }
         selection.add_threshold_keys(view, interrupted);
+        selection.refuse_vanished(view, interrupted);
         selection.keep_to_named();
         selection
+    }
+
+    /// Refuses each key that this repair must deal, and that has left the log without a deletion at the holders. Its
+    /// last shares would otherwise be erased after a success.
+    fn refuse_vanished(&mut self, view: &View, interrupted: &BTreeSet<PublicKey>) {
+        let mut expected = interrupted.clone();
+        if let Scope::Restored(planned) = &self.scope {
+            expected.extend(planned);
+        }
+        let is_deleted = |key: &PublicKey| view.keys().get(key).is_some_and(KeyView::is_deleted);
+        expected.retain(|key| !self.is_in_scope(key) && !is_deleted(key));
+        self.refused
+            .extend(expected.into_iter().map(|key| (key, VANISHED.to_owned())));
     }
 
     fn keep_to_named(&mut self) {

@@ -152,3 +152,22 @@ fn the_log_is_trusted_only_while_the_holders_have_no_key_at_all() {
     assert!(!is_undisputed(&keys));
     assert_eq!(repairable(&keys, true), [OTHER_KEY].into());
 }
+
+#[test]
+fn former_holders_are_needed_until_all_listed_ones_report_their_shares() {
+    for (listing, states, expected) in [
+        (Shared, [Dealt; 4], false),
+        (Shared, [Silent, Dealt, Dealt, Dealt], true),
+        (Absent, [Silent, Dealt, Dealt, New], true),
+        (Absent, [Silent, Deleted, Deleted, Deleted], false),
+    ] {
+        let is_needed = view(listing, &states).may_need_former_holders();
+        assert_eq!(is_needed, expected, "{listing:?}, {states:?}");
+    }
+}
+
+#[test]
+fn a_deletion_is_confirmed_by_two_holders() {
+    assert!(view(Absent, &[Deleted, Deleted, New, New]).is_deleted());
+    assert!(!view(Absent, &[Deleted, New, New, New]).is_deleted());
+}

@@ -136,6 +136,34 @@ async fn a_restore_deals_no_key_that_a_member_adds_to_the_new_log() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn a_restore_fails_if_a_member_takes_a_key_out_of_the_new_log() {
+    let mut cluster = Cluster::with_shares(4);
+    let [_, _, taken] = cluster.keys();
+    lose(&mut cluster);
+    // New holders cannot contradict the log.
+    cluster
+        .site
+        .shell("rm lost/node*/data/keyholder-watermarks");
+
+    start_nodes(&mut cluster, RESTORE);
+    start_nodes(&mut cluster, RESTORE);
+    let route = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
+    post(&cluster.admin(), &route, &json!({"pubkeys": [taken]})).await;
+
+    let said = cluster.site.ends(1, RESTORE);
+    assert_says(
+        &said,
+        &[&taken.to_string(), "the log no longer lists this key"],
+    );
+
+    cluster
+        .site
+        .ends(0, &format!("{DELETE} {taken} --old-holders-stopped"));
+    cluster.site.ends(0, RESTORE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_backup_a_removal_and_a_policy_need_the_word_of_two_nodes() {
     let mut cluster = Cluster::init(4, "--threshold");
     let front = Front::form(&mut cluster).await;
