@@ -12,7 +12,7 @@ use consigner_rules::PublicKey;
 use consigner_testkit::wait::eventually;
 use consigner_wire::{HOLDERS_STOPPED, path};
 use http::{HeaderMap, Method, StatusCode};
-use serde_json::json;
+use serde_json::{Value, json};
 
 const BACKUP: &str = "cluster backup --passphrase-file PASSPHRASE --to";
 const DELETE: &str = "keys delete --dir cluster --without-slashing-protection";
@@ -148,7 +148,9 @@ async fn a_restore_fails_if_a_member_takes_a_key_out_of_the_new_log() {
     start_nodes(&mut cluster, RESTORE);
     start_nodes(&mut cluster, RESTORE);
     let route = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
-    post(&cluster.admin(), &route, &json!({"pubkeys": [taken]})).await;
+    let (admin, request) = (cluster.admin(), json!({"pubkeys": [taken]}));
+    // The key leaves the log, but a cluster that is not resumed gives no history.
+    admin.post::<Value>(&route, &request).await.unwrap_err();
 
     let said = cluster.site.ends(1, RESTORE);
     assert_says(
