@@ -104,14 +104,14 @@ impl KeyView {
     /// Whether the key is the cluster's and all listed holders answer, but its shares are not with
     /// exactly those holders.
     pub fn needs_repair(&self) -> bool {
-        self.may_need_former_holders() && !self.reports.contains(&None)
+        let is_own = self.custody().is_logged() || self.is_with_holders();
+        is_own && !self.reports.contains(&None) && !self.is_dealt()
     }
 
     /// Whether the shares of a holder that has left may be needed to get the key back. A holder that gives no
-    /// report may have no share, or may withhold it.
+    /// report may have no share, or may withhold it. And one host can take a key out of the log, and call it deleted.
     pub fn may_need_former_holders(&self) -> bool {
-        let is_own = self.custody().is_logged() || self.is_with_holders();
-        is_own && !self.is_dealt()
+        self.may_sign_here() && !self.is_whole() && !self.is_dealt()
     }
 
     /// How many more holders may fail before the key stops attesting; `None` if too few can sign now.

@@ -159,7 +159,9 @@ fn former_holders_are_needed_until_all_listed_ones_report_their_shares() {
         (Shared, [Dealt; 4], false),
         (Shared, [Silent, Dealt, Dealt, Dealt], true),
         (Absent, [Silent, Dealt, Dealt, New], true),
+        (Absent, [Deleted, Dealt, Dealt, New], true),
         (Absent, [Silent, Deleted, Deleted, Deleted], false),
+        (Whole, [New; 4], false),
     ] {
         let is_needed = view(listing, &states).may_need_former_holders();
         assert_eq!(is_needed, expected, "{listing:?}, {states:?}");
