@@ -74,6 +74,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         no_other_signer: args.no_other_signer,
     };
     let client = args.access.admin_client()?;
+    let resumption = resume(&client, &request, &notify).await?;
     if let Some(dir) = args
         .access
         .init_directory()
@@ -81,7 +82,6 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     {
         Record::note_resume(&dir)?;
     }
-    let resumption = resume(&client, &request, &notify).await?;
 
     warn_of_doubts(&resumption);
     match &resumption {

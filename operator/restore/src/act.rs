@@ -9,6 +9,7 @@ use crate::site::{FirstNodeReport, Site};
 use crate::step::{Action, Step};
 use crate::survey::progress;
 use consigner_base::error::{Context as _, Error};
+use consigner_client::cross_check::resume::is_resume_awaited;
 use consigner_client::cross_check::{View, history};
 use consigner_client::{CheckedClient, keys, retry};
 use consigner_directory::restore_record::{Record, STARTED, Stage, write_file};
@@ -18,6 +19,7 @@ use consigner_hosts::options::Scope;
 use consigner_hosts::survey::survey;
 use consigner_operator_keys::import;
 use consigner_rules::PublicKey;
+use consigner_safety::restore::is_resume_accepted;
 use consigner_safety::threshold::view::KeyView;
 use consigner_storage::backup::Predecessors;
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,9 +162,11 @@ impl<S: Site> Restorer<'_, S> {
     }
 
     async fn resume(&self, plan: &Plan<'_>) -> Result<()> {
-        self.check_are_absent(&plan.deleted).await?;
         let job = self.job;
-        if job.accepts_resume(self.await_leader().await?.is_resumed) {
+        self.check_are_absent(&plan.deleted).await?;
+        // The record is read again, because this very run may have resumed.
+        let is_wanted = Record::read(&job.goal.dir)?.is_resume_wanted;
+        if is_resume_accepted(self.is_resumed().await?, job.is_yet_to_repair(), is_wanted) {
             return Ok(());
         }
 
@@ -182,16 +186,23 @@ impl<S: Site> Restorer<'_, S> {
         };
         let _has_timed_out = retry(OLD_NODE_FADE_TIME, |()| true, is_alone).await;
 
-        Record::note_resume(&job.goal.dir)?;
         let result = self.tools.resume(&job.goal, &job.resume).await;
         // The job can fail on the holders' floors alone, which the repair sets anew. So the step succeeds if
         // the cluster is resumed.
-        if self.await_leader().await?.is_resumed {
+        if self.is_resumed().await? {
             return Ok(Record::update(&job.goal.dir, |record| {
-                record.stage = Stage::Resumed
+                record.stage = record.stage.max(Stage::Resumed);
+                record.is_resume_wanted = job.has_shares;
             })?);
         }
-        Ok(result?)
+        result?;
+        Err(Error::new("the nodes do not confirm the resume. Repeat this").into())
+    }
+
+    async fn is_resumed(&self) -> Result<bool> {
+        self.await_leader().await?;
+        let is_awaited = is_resume_awaited(&self.client()).await?.certain()?;
+        Ok(!is_awaited)
     }
 
     /// The only deletions that may go to the holders. One member can write any deletion into a source, and no
@@ -274,6 +285,13 @@ impl<S: Site> Restorer<'_, S> {
 
     async fn repair(&mut self, plan: &Plan<'_>) -> Result<()> {
         let Self { tools, job, .. } = *self;
+        // A plan has the resume only if the first node asks for it. But a holder signs for any member, even in a
+        // pause, so no way may lead back to the old cluster once it has a share.
+        self.resume(plan).await?;
+        Record::update(&job.goal.dir, |record| {
+            record.stage = record.stage.max(Stage::Resumed);
+        })?;
+
         for file in &job.histories {
             history::import(&self.client(), file.to_json().into(), job.allow_future)
                 .await?

@@ -10,7 +10,6 @@ use consigner_hosts::options::Options;
 use consigner_operator_cluster::resume::ResumeRequest;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::primitives::ClusterId;
-use consigner_safety::restore::is_resume_accepted;
 use consigner_safety::restore::sources::may_drop_holder_records;
 use std::collections::BTreeSet;
 
@@ -45,15 +44,6 @@ impl Job {
     /// Whether the restore has yet to give the holders their shares.
     pub(crate) fn is_yet_to_repair(&self) -> bool {
         self.has_shares && self.goal.is_restore_unfinished && self.record.stage < Stage::Complete
-    }
-
-    /// Whether the new log `is_resumed`, and that stands for the operator's word.
-    pub(crate) fn accepts_resume(&self, is_resumed: bool) -> bool {
-        is_resume_accepted(
-            is_resumed,
-            self.is_yet_to_repair(),
-            self.record.is_resume_wanted,
-        )
     }
 
     /// The given backup, if the first node was restored without it.

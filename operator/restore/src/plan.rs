@@ -17,7 +17,8 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, State};
 use consigner_safety::restore::sources::{HeededDeletions, Recency, Sight, choose, may_use_backup};
 use consigner_safety::restore::{
-    Clearance, has_majority, may_have_quorum, may_restore, may_resume_beside_lost_node,
+    Clearance, has_majority, is_resume_accepted, may_have_quorum, may_restore,
+    may_resume_beside_lost_node,
 };
 use consigner_storage::backup::Superseded;
 use std::collections::{BTreeMap, BTreeSet};
@@ -680,7 +681,8 @@ impl<'a> Planner<'a> {
         if !actions.is_empty() {
             actions.push(Action::Promote);
         }
-        if !job.accepts_resume(progress.is_resumed) {
+        let is_wanted = job.record.is_resume_wanted;
+        if !is_resume_accepted(progress.is_resumed, job.is_yet_to_repair(), is_wanted) {
             self.plan.reason_to_wait = self.reason_to_wait();
         }
         if !progress.is_resumed || self.plan.reason_to_wait.is_some() {

@@ -43,8 +43,8 @@ pub struct Record {
     /// can add a key to the new log, so the repair deals only these. `None` if 0.5.0 restored that node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub planned_keys: Option<BTreeSet<PublicKey>>,
-    /// Whether the restore or the operator has asked for the resume. The log cannot tell, because any member can
-    /// write one.
+    /// With threshold keys: whether the restore or the operator has resumed the cluster. The log cannot tell,
+    /// because any member can write a resume.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_resume_wanted: bool,
     /// Every member of an earlier cluster that a directory or a source has named.
@@ -184,7 +184,7 @@ impl Record {
         })
     }
 
-    /// Notes that the operator wants the cluster resumed, if `dir` has a restore under way.
+    /// Notes that the operator has resumed the cluster, if `dir` has a restore under way.
     pub fn note_resume(dir: &Path) -> Result<()> {
         let is_under_way = dir.join(STARTED).exists() && !dir.join(FINISHED).exists();
         if !is_under_way {
