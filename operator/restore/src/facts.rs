@@ -3,13 +3,15 @@
 use crate::job::Job;
 use consigner_base::error::Result;
 use consigner_base::host;
+use consigner_directory::goal::LOCALHOST;
 use consigner_hosts::SharePlace;
 use consigner_raft::restore::Source;
 use consigner_rules::PublicKey;
 use consigner_rules::primitives::{ClusterId, UNKNOWN_NODE};
-use consigner_safety::restore::Traces;
+use consigner_safety::restore::{Proof, Traces};
 use consigner_storage::backup::OldMember;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use zeroize::Zeroizing;
 
 /// The content of files, by their paths within some folder.
@@ -20,6 +22,8 @@ pub(crate) struct Facts {
     /// What was found on each machine, or the error that kept the survey from looking. A machine with several
     /// names is listed once, under the first.
     pub hosts: BTreeMap<String, Result<Host>>,
+    /// The further names of those machines.
+    pub aliases: BTreeSet<String>,
     /// The hosts that answer, but could not be looked at, as when the login or `sudo` is refused.
     pub answering_but_unread: BTreeSet<String>,
     /// For each host that is said to be switched off, the cluster whose API answers there nevertheless.
@@ -297,34 +301,48 @@ impl Facts {
     /// The old members that may run again, and that were found on none of the hosts.
     pub fn missing_members(&self, job: &Job) -> BTreeSet<OldMember> {
         let unstopped = job.unstopped();
-        let folders = self.reached().flat_map(|(_, host)| host.folders());
-        let found: Vec<_> = folders.filter_map(Folder::owner).collect();
-
+        // All nodes of a trial are on this machine.
+        let may_lie = job.has_shares && !job.is_trial;
         let mut members = self.members(job);
-        members.retain(
-            |&OldMember {
-                 cluster, node: id, ..
-             }| {
-                let mut directories = job
-                    .record
-                    .earlier
-                    .iter()
-                    .filter(|earlier| earlier.cluster == cluster);
-                let mut sources = self
-                    .sources(job)
-                    .filter(|source| source.identity.cluster_id == cluster);
-                let has_left = directories.any(|earlier| earlier.left.contains(&id))
-                    || sources.any(|source| {
-                        source
-                            .state
-                            .node_record(id)
-                            .is_some_and(|record| record.retired)
-                    });
-                unstopped.contains(&cluster)
-                    && !has_left
-                    && !found.contains(&NodeName { cluster, id })
-            },
-        );
+        members.retain(|member| {
+            unstopped.contains(&member.cluster) && !self.proof_for(member, job).is_enough(may_lie)
+        });
         members
     }
+
+    fn proof_for(&self, member: &OldMember, job: &Job) -> Proof {
+        let (cluster, id) = (member.cluster, member.node);
+        let mut directories = job.record.earlier.iter();
+        if directories.any(|earlier| earlier.cluster == cluster && earlier.left.contains(&id)) {
+            return Proof::FirstHand;
+        }
+
+        let has_files = |host: &Host| {
+            let mut owners = host.folders().filter_map(Folder::owner);
+            owners.any(|owner| owner == NodeName { cluster, id })
+        };
+        let is_found = self.reached().any(|(_, host)| has_files(host));
+        let own = machine_of(member);
+        if self.host(&own).is_some_and(has_files) || (is_found && self.aliases.contains(&own)) {
+            return Proof::FirstHand;
+        }
+
+        let has_retired = |source: &Source| {
+            let record = source.state.node_record(id);
+            source.identity.cluster_id == cluster && record.is_some_and(|record| record.retired)
+        };
+        if is_found || self.sources(job).any(has_retired) {
+            return Proof::OfAnyHost;
+        }
+        Proof::None
+    }
+}
+
+/// The name of the machine at a member's address.
+pub(crate) fn machine_of(member: &OldMember) -> String {
+    let name = host::of(&member.peer_addr);
+    let is_local = name
+        .parse()
+        .is_ok_and(|address: IpAddr| address.is_loopback());
+    if is_local { LOCALHOST } else { name }.to_owned()
 }

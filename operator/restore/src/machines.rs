@@ -1,13 +1,13 @@
 //! The `Site` of a production cluster. Its machines are reached as `apply` reaches them, over SSH and with the
 //! same scripts.
 
-use crate::facts::{Disk, Files, Folder, Host, Sidecar};
+use crate::facts::{Disk, Files, Folder, Host, Sidecar, machine_of};
 use crate::job::Job;
 use crate::plan::Plan;
 use crate::site::{FirstNodeReport, ManualStartCommand, SUCCESSOR, Site};
 use consigner_base::error::{Context as _, Error, Result};
-use consigner_base::{bail, file, host};
-use consigner_directory::goal::{LOCALHOST, NODE_SETTINGS, PROFILE, Service, Target};
+use consigner_base::{bail, file};
+use consigner_directory::goal::{NODE_SETTINGS, PROFILE, Service, Target};
 use consigner_directory::restore_record::PREDECESSORS_FILE;
 use consigner_directory::{batch, checksum};
 use consigner_hosts::Tools;
@@ -21,7 +21,6 @@ use consigner_raft::restore::Source;
 use consigner_rules::primitives::ClusterId;
 use consigner_storage::backup::OldMember;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::path::{Component, Path};
 use zeroize::Zeroizing;
 
@@ -169,11 +168,7 @@ impl<'a> Machines<'a> {
 
 impl Site for Machines<'_> {
     fn host_of(&self, member: &OldMember) -> String {
-        let name = host::of(&member.peer_addr);
-        let is_local = name
-            .parse()
-            .is_ok_and(|address: IpAddr| address.is_loopback());
-        if is_local { LOCALHOST } else { name }.to_owned()
+        machine_of(member)
     }
 
     async fn look_at(&mut self, host: &str) -> Result<Option<Host>> {

@@ -33,13 +33,17 @@ pub(crate) async fn survey(site: &mut impl Site, tools: &Tools, job: &Job) -> Re
     while !due.is_empty() {
         // The hosts are asked one at a time, because `ssh` may ask the operator about a host key.
         for name in due {
-            if asked.insert(name.clone())
-                && let Some(host) = examine(site, job, &name).await.transpose()
-            {
-                if host.is_err() && site.has_answered(&name) {
-                    facts.answering_but_unread.insert(name.clone());
+            if !asked.insert(name.clone()) {
+                continue;
+            }
+            match examine(site, job, &name).await.transpose() {
+                Some(host) => {
+                    if host.is_err() && site.has_answered(&name) {
+                        facts.answering_but_unread.insert(name.clone());
+                    }
+                    facts.hosts.insert(name, host);
                 }
-                facts.hosts.insert(name, host);
+                None => drop(facts.aliases.insert(name)),
             }
             site.check_locks()?;
         }

@@ -845,3 +845,21 @@ fn a_members_resume_gives_no_key_its_shares_beside_a_lost_node() {
     job.record.is_resume_wanted = true;
     assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
 }
+
+#[test]
+fn with_shares_a_lost_node_is_not_found_in_another_hosts_folder() {
+    let mut job = job();
+    let mut liar = host(OLD, 1);
+    liar.set_aside.push(host(OLD, 2).installed);
+    let mut facts = facts(liar, None);
+    let lacks_second = |job: &Job, facts: &Facts| {
+        let missing = facts.missing_members(job);
+        missing.iter().any(|member| member.node == 2)
+    };
+    assert!(!lacks_second(&job, &facts));
+
+    job.has_shares = true;
+    assert!(lacks_second(&job, &facts));
+    facts.aliases.insert("b".to_owned());
+    assert!(!lacks_second(&job, &facts));
+}

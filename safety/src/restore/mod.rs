@@ -97,6 +97,23 @@ pub const fn may_resume_beside_lost_node(old_is_protected: bool, new_is_protecte
     old_is_protected && new_is_protected
 }
 
+/// What shows that a node of an old cluster will not run again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Proof {
+    None,
+    /// A source says that it has left, or another host than its own has its files.
+    OfAnyHost,
+    /// The operator's directory has seen it leave, or its own host has its files.
+    FirstHand,
+}
+
+impl Proof {
+    /// With threshold keys any one host may lie, so it can speak only for its own node.
+    pub fn is_enough(self, has_shares: bool) -> bool {
+        self == Self::FirstHand || (self == Self::OfAnyHost && !has_shares)
+    }
+}
+
 /// Whether a resume in the new log shows that the operator has accepted the risk of a lost node. With threshold keys
 /// any member may have written it, so it counts only if it `is_wanted` according to the operator's directory.
 pub const fn is_resume_accepted(is_resumed: bool, awaits_shares: bool, is_wanted: bool) -> bool {
@@ -137,6 +154,19 @@ mod tests {
         assert!(knows_all_deletions(&members, &[1, 3].into(), 0));
         assert!(!knows_all_deletions(&members, &[1, 4].into(), 0));
         assert!(!knows_all_deletions(&members, &members, LONG_GAP_MS));
+    }
+
+    #[test]
+    fn with_shares_no_host_speaks_for_another_hosts_node() {
+        let proofs = [Proof::None, Proof::OfAnyHost, Proof::FirstHand];
+        assert_eq!(
+            proofs.map(|proof| proof.is_enough(false)),
+            [false, true, true]
+        );
+        assert_eq!(
+            proofs.map(|proof| proof.is_enough(true)),
+            [false, false, true]
+        );
     }
 
     #[test]
