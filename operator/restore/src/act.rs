@@ -10,7 +10,7 @@ use crate::step::{Action, Step};
 use crate::survey::progress;
 use consigner_base::error::{Context as _, Error};
 use consigner_client::cross_check::resume::is_resume_awaited;
-use consigner_client::cross_check::{View, history};
+use consigner_client::cross_check::{Checked, View, history};
 use consigner_client::{CheckedClient, keys, retry};
 use consigner_directory::restore_record::{Record, STARTED, Stage, write_file};
 use consigner_hosts::Tools;
@@ -199,10 +199,21 @@ impl<S: Site> Restorer<'_, S> {
         Err(Error::new("the nodes do not confirm the resume. Repeat this").into())
     }
 
+    /// With threshold keys, the first node's word needs that of a second, which may lag for a moment.
     async fn is_resumed(&self) -> Result<bool> {
-        self.await_leader().await?;
-        let is_awaited = is_resume_awaited(&self.client()).await?.certain()?;
-        Ok(!is_awaited)
+        let is_resumed = self.await_leader().await?.is_resumed;
+        if !is_resumed || !self.job.has_shares {
+            return Ok(is_resumed);
+        }
+        let confirm = async || {
+            let is_awaited = is_resume_awaited(&self.client()).await;
+            match is_awaited.and_then(Checked::certain) {
+                Ok(false) => Ok(()),
+                Ok(true) | Err(_) => Err(()),
+            }
+        };
+        let wait = STARTING_TIME.min(self.tools.wait);
+        Ok(retry(wait, |()| true, confirm).await.is_ok())
     }
 
     /// The only deletions that may go to the holders. One member can write any deletion into a source, and no
