@@ -115,6 +115,14 @@ pub(super) fn describe_problem(problem: &Problem, job: &Job) -> String {
                 lines.collect::<String>()
             )
         }
+        Problem::OnlyAtOldHolders(keys) => format!(
+            "The old keyholders have keys that the restore lacks, so erase no old node's files yet: they may have \
+             the last shares. Import each key that belongs here, and name the others with --deleted: {}",
+            keys.iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(",")
+        ),
         Problem::UnusableDisk { host, path, error } => format!(
             "{path} on {host} cannot be used: {error}. To leave it out, add --ignore-disk {host}"
         ),

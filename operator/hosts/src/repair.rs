@@ -10,7 +10,7 @@ use consigner_operator_keys::import::{ImportRequest, Scope, import, import_gathe
 use consigner_operator_keys::interrupt;
 use consigner_safety::primitives::PublicKey;
 use consigner_safety::threshold::agreement::WITNESSES;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// How many of a host's keys for the batch file are tried, the latest first. Each interrupted run may add one.
 const BATCH_KEYS_MAX: usize = 1_000;
@@ -61,7 +61,9 @@ impl Tools {
         }
 
         let batch_file = self.open_batch_file(goal, places).await?;
-        let gathered = gatherer.finish(batch_file, &distrusted(places))?;
+        let distrusted = places.iter().filter(|place| place.is_distrusted);
+        let distrusted: Vec<_> = distrusted.map(|place| place.host.as_str()).collect();
+        let gathered = gatherer.finish(batch_file, &distrusted)?;
         let mut lacking = required
             .iter()
             .filter(|key| !gathered.secrets.contains_key(key));
@@ -73,21 +75,15 @@ impl Tools {
         Ok(())
     }
 
-    /// Those of the `keys` that the holders' files record as deleted, each with the hosts that say so. A host that
-    /// cannot tell is left out, like one that is lost.
-    pub async fn find_deletions(
-        &self,
-        goal: &Goal,
-        places: &[SharePlace],
-        keys: &BTreeSet<PublicKey>,
-    ) -> BTreeMap<PublicKey, Vec<String>> {
-        let mut stops = LastStops::new(keys);
+    /// Reads the last orders in the holders' files. A host that cannot tell is left out, like one that is lost.
+    pub async fn last_stops(&self, goal: &Goal, places: &[SharePlace]) -> LastStops {
+        let mut stops = LastStops::default();
         for place in places {
             if let Ok(output) = self.ask(goal, place, "send-stops", "").await {
-                stops.add(&place.host, &output);
+                stops.add(&place.host, place.is_distrusted, &output);
             }
         }
-        stops.deletions(&distrusted(places))
+        stops
     }
 
     async fn ask(
@@ -213,9 +209,4 @@ impl Tools {
         }
         errors
     }
-}
-
-fn distrusted(places: &[SharePlace]) -> Vec<&str> {
-    let distrusted = places.iter().filter(|place| place.is_distrusted);
-    distrusted.map(|place| place.host.as_str()).collect()
 }

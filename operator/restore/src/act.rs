@@ -243,19 +243,36 @@ impl<S: Site> Restorer<'_, S> {
         Ok(())
     }
 
-    /// Fails if an old holder records the deletion of a key that the first node is to be restored with.
-    pub async fn check_old_holders(&self, plan: &Plan<'_>, facts: &Facts) -> Result<()> {
+    /// Compares the plan's keys with the old holders' files, because one member can change those of the log. Fails if
+    /// the first node would be restored with a deleted key, and returns the problem of any that the plan lacks.
+    pub async fn check_old_holders(
+        &self,
+        plan: &Plan<'_>,
+        facts: &Facts,
+    ) -> Result<Option<Problem>> {
         let Self { tools, job, .. } = *self;
-        // The holders of a trial always keep their files.
-        let Some(keys) = plan.keys_to_deal.as_ref().filter(|_| !job.is_trial) else {
-            return Ok(());
+        // The new holders of a trial get those files, so its repair makes the comparison.
+        let planned = plan
+            .keys_to_deal
+            .as_ref()
+            .or(job.record.planned_keys.as_ref());
+        let Some(planned) = planned.filter(|_| !job.is_trial && !job.goes_back) else {
+            return Ok(None);
         };
-        let places = facts.share_places(job);
-        let deletions = tools.find_deletions(&job.goal, &places, keys).await;
-        if deletions.is_empty() {
-            return Ok(());
+        let stops = tools.last_stops(&job.goal, &facts.share_places(job)).await;
+
+        let mut deletions = stops.deletions();
+        deletions.retain(|key, _| planned.contains(key));
+        if plan.keys_to_deal.is_some() && !deletions.is_empty() {
+            return Err(Problem::DeletedAtOldHolders(deletions));
         }
-        Err(Problem::DeletedAtOldHolders(deletions))
+
+        let mut lacking = &stops.imports() - &(planned - &plan.deleted);
+        lacking.retain(|key| !job.record.flags.deleted_by_operator.contains(key));
+        if let Some(keys) = &facts.keys {
+            lacking = &lacking - keys;
+        }
+        Ok((!lacking.is_empty()).then_some(Problem::OnlyAtOldHolders(lacking)))
     }
 
     /// Gathers the keys from the old holders' shares, if the plan has a repair without keystores.

@@ -73,6 +73,8 @@ pub enum Problem {
     KeysNotGathered(Error),
     /// The sources list these keys, but the keyholders on these hosts have deleted them.
     DeletedAtOldHolders(BTreeMap<PublicKey, Vec<String>>),
+    /// The old keyholders have these keys, but the restore does not, and the operator has not named them as deleted.
+    OnlyAtOldHolders(BTreeSet<PublicKey>),
     UnusableDisk {
         host: String,
         path: String,

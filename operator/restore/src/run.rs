@@ -198,10 +198,9 @@ impl<'a, S: Site> Run<'a, S> {
                 tools.forget_gathered();
             }
             approved = Some(Approval::of(&plan));
-            self.restorer
-                .check_old_holders(&plan, &facts)
-                .await
-                .map_err(|problem| self.refusal(vec![problem]))?;
+            let compared = self.restorer.check_old_holders(&plan, &facts).await;
+            plan.left
+                .extend(compared.map_err(|problem| self.refusal(vec![problem]))?);
             self.restorer
                 .gather_keys(&plan, &facts)
                 .await

@@ -168,6 +168,16 @@ pub fn standing_deletions(hosts: &[(LastStop, bool)]) -> Vec<usize> {
     Vec::new()
 }
 
+/// Whether two hosts have followed an import of a key, and no two a later deletion. A restore that lacks such a key
+/// may lose it, because any member can take a key out of the log. `hosts` has the latest order in each host's files.
+pub fn is_import_standing(hosts: &[LastStop]) -> bool {
+    let confirmed = |is_deletion: bool| {
+        let stops = hosts.iter().filter(|stop| stop.is_deletion == is_deletion);
+        reached(WITNESSES, stops.map(|stop| stop.at_ms))
+    };
+    confirmed(false) > confirmed(true)
+}
+
 /// Whether two holders say that the key was deleted.
 pub fn is_deleted(reports: &[Option<Report>]) -> bool {
     deletions(reports) >= WITNESSES

@@ -7,8 +7,8 @@ use crate::threshold::census::Custody::{
     self, Absent, Held, PartlyDeleted, Stray, Unconfirmed, Unknown,
 };
 use crate::threshold::census::{
-    LastStop, floor_keepers, is_floor_stuck, may_finish_repair, may_trust_log, missed_deletion,
-    spare_holders, standing_deletions,
+    LastStop, floor_keepers, is_floor_stuck, is_import_standing, may_finish_repair, may_trust_log,
+    missed_deletion, spare_holders, standing_deletions,
 };
 use crate::threshold::holder::OrderRefusal;
 use crate::timeline::LONG_GAP_MS;
@@ -289,5 +289,20 @@ fn a_deletion_in_an_old_holders_file_stands_until_two_hosts_have_a_later_import(
     ] {
         let positions = standing_deletions(&stops.map(|stop| (stop, is_trusted)));
         assert_eq!(positions, expected, "{stops:?}, {is_trusted}");
+    }
+}
+
+#[test]
+fn an_import_in_two_old_holders_files_stands_until_two_have_a_later_deletion() {
+    let stop = |at_ms, is_deletion| LastStop { at_ms, is_deletion };
+    let (import, deletion) = (|at_ms| stop(at_ms, false), |at_ms| stop(at_ms, true));
+    for (stops, expected) in [
+        (vec![import(1)], false),
+        (vec![import(1), import(1), deletion(9)], true),
+        (vec![import(1), import(1), deletion(1), deletion(1)], false),
+        (vec![import(9), import(1), deletion(2), deletion(2)], false),
+        (vec![import(3), import(3), deletion(2), deletion(2)], true),
+    ] {
+        assert_eq!(is_import_standing(&stops), expected, "{stops:?}");
     }
 }
