@@ -219,6 +219,11 @@ impl Tools {
         Ok(())
     }
 
+    pub(crate) async fn await_new_holders(&self, stopping: &[u64]) {
+        let notify = |notice| self.console.notify(notice);
+        members::await_new_holders(&self.client, stopping, &notify).await;
+    }
+
     /// Resumes the cluster. Fails if a doubt remains, or a key stays blocked.
     pub async fn resume(&self, goal: &Goal, request: &ResumeRequest) -> Result<()> {
         let resumption = resume(&connect(goal)?, request, &|notice| {

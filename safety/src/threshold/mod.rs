@@ -19,6 +19,7 @@ pub mod resume;
 #[cfg(test)]
 mod tests;
 pub mod view;
+pub mod waits;
 
 use crate::primitives::{HolderId, OrderId};
 use serde::{Deserialize, Serialize};

@@ -11,7 +11,7 @@ use super::census::{
 use super::command::{Report, has_enough_holders, is_dealt, may_sign_elsewhere};
 use super::holder::Record;
 use super::protection::is_history_enforced;
-use super::{HOLDERS, Stop};
+use super::{HOLDERS, Stop, waits};
 use crate::primitives::PublicKey;
 use crate::slashing::HistoryImport;
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,6 +124,16 @@ impl KeyView {
     /// [`best_dealing`].
     pub fn best_dealing(&self) -> Option<(Vec<usize>, usize)> {
         best_dealing(&self.reports)
+    }
+
+    /// See [`waits::before_stop`].
+    pub fn wait_before_stop_ms(&self, stopping: &[usize]) -> u64 {
+        waits::before_stop(&self.reports, stopping)
+    }
+
+    /// See [`waits::before_repair`].
+    pub fn wait_before_repair_ms(&self) -> u64 {
+        waits::before_repair(&self.reports)
     }
 
     /// Whether the key could no longer sign if only the holders at these positions stayed.

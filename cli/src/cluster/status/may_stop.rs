@@ -5,6 +5,7 @@ use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::overview::join_escaped;
 use consigner_base::host;
+use consigner_client::cross_check::wait_before_stop;
 use consigner_client::job::usage;
 use consigner_client::{CallError, CheckedClient, retry};
 use consigner_hosts::cluster::Cluster;
@@ -22,9 +23,14 @@ pub(super) async fn main(args: &StatusArgs, client: &CheckedClient) -> CommandRe
     }
 
     let obstacle = loop {
-        let obstacle = Cluster::ask(client).await.may_stop(&nodes).err();
+        let obstacle = match Cluster::ask(client).await.may_stop(&nodes) {
+            Ok(()) => wait_before_stop(client, &nodes)
+                .await
+                .map(|wait| wait.to_string()),
+            Err(error) => Some(error.to_string()),
+        };
         if obstacle.is_none() || Instant::now() >= deadline {
-            break obstacle.map(|error| error.to_string());
+            break obstacle;
         }
         // Nodes do not announce that they are ready.
         tokio::time::sleep(POLL_INTERVAL).await;

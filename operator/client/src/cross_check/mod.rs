@@ -18,7 +18,7 @@ mod view;
 
 pub use checked::Checked;
 pub use listing::{KeyList, ListedKey, ListingEndpoint};
-pub use view::{ListedHost, View};
+pub use view::{FloorWait, ListedHost, View};
 
 use crate::holders::Holders;
 use crate::members::{self, Members};
@@ -141,6 +141,14 @@ pub async fn members(client: &CheckedClient) -> Result<Members, CallError> {
     };
     let ids = answers.agree_on(|(.., ids)| ids.clone())?;
     Ok(ids.into_iter().map(|id| (id, url_of(id))).collect())
+}
+
+/// See [`View::wait_before_stop`]. There is no wait with whole keys, or if the holders cannot be asked.
+pub async fn wait_before_stop(client: &CheckedClient, nodes: &[u64]) -> Option<FloorWait> {
+    if !client.has_threshold_keys() {
+        return None;
+    }
+    View::fetch(client, &[]).await.ok()?.wait_before_stop(nodes)
 }
 
 /// Returns the number of listed holders, which is 0 with whole keys. Fails unless all of them answer.

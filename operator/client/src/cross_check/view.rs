@@ -7,6 +7,8 @@ use consigner_rules::PublicKey;
 use consigner_rules::threshold::view::{Dispute, KeyView, Listing, is_undisputed, repairable};
 use consigner_wire::{InSources, KeyEntry};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
 
 const UNCONFIRMED: &str = "too few holders confirm this key, and any one node can put it into the log. If it may \
      sign elsewhere, run `consigner keys delete` for it. If it belongs here and has no other signer, \
@@ -29,6 +31,27 @@ pub struct ListedHost<'a> {
     pub node: Option<u64>,
     /// Whether the holder refuses orders from this administrator.
     pub is_forbidden: bool,
+}
+
+/// The time until the floor of a new holder has passed. Its text gives the reason for a wait.
+#[derive(Debug, Clone, Copy)]
+pub struct FloorWait(pub Duration);
+
+impl FloorWait {
+    fn longest(waits_ms: impl Iterator<Item = u64>) -> Option<Self> {
+        let longest = waits_ms.max().filter(|wait_ms| *wait_ms > 0)?;
+        Some(Self(Duration::from_millis(longest)))
+    }
+}
+
+impl fmt::Display for FloorWait {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = self.0.as_millis().div_ceil(1000);
+        write!(
+            formatter,
+            "a new holder signs votes and blocks only in {seconds} s, and the keys would need it"
+        )
+    }
 }
 
 impl View {
@@ -136,6 +159,26 @@ impl View {
             is_forbidden: answer.as_ref().is_err_and(CallError::is_forbidden),
         });
         hosts.collect()
+    }
+
+    /// How long these nodes must go on signing, because a new holder cannot take their place yet.
+    #[must_use]
+    pub fn wait_before_stop(&self, nodes: &[u64]) -> Option<FloorWait> {
+        let hosts = self.hosts();
+        let stops = |position: &usize| hosts[*position].node.is_some_and(|id| nodes.contains(&id));
+        let stopping: Vec<_> = (0..hosts.len()).filter(stops).collect();
+        FloorWait::longest(
+            self.keys
+                .values()
+                .map(|key| key.wait_before_stop_ms(&stopping)),
+        )
+    }
+
+    /// How long a repair of these keys must wait, because its threshold needs a new holder.
+    #[must_use]
+    pub fn wait_before_repair(&self, keys: &[PublicKey]) -> Option<FloorWait> {
+        let keys = keys.iter().filter_map(|key| self.keys.get(key));
+        FloorWait::longest(keys.map(KeyView::wait_before_repair_ms))
     }
 
     /// Whether this administrator may not ask the holders, as is usual for a viewer.

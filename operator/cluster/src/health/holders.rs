@@ -96,6 +96,7 @@ fn judge(view: &View, status: &ClusterStatus) -> Vec<Finding> {
 
     let mut findings: Vec<_> = find_dispute(view).into_iter().collect();
     findings.extend(find_key_without_spare(view, vouched_for.len()));
+    findings.extend(find_new_holder(view));
     let mut doubts: Vec<_> = silent
         .iter()
         .map(|node| format!("No holder answers for node {}", node.id))
@@ -172,6 +173,17 @@ fn find_key_without_spare(view: &View, vouched_for: usize) -> Option<Finding> {
             REPAIR
         }
         .to_owned(),
+    })
+}
+
+fn find_new_holder(view: &View) -> Option<Finding> {
+    let mut nodes = view.hosts().into_iter().filter_map(|host| host.node);
+    let wait = nodes.find_map(|node| view.wait_before_stop(&[node]))?;
+    Some(Finding {
+        level: Level::Notice,
+        what: "no holder is to spare yet".to_owned(),
+        why: format!("If another one stopped, duties would be lost: {wait}"),
+        cure: "Wait, and ask with --may-stop before you stop a node.".to_owned(),
     })
 }
 

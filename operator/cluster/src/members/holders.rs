@@ -49,6 +49,14 @@ pub(super) async fn pass_on_deletions(client: &CheckedClient, notify: Notify<'_>
     }
 }
 
+/// Waits until no floor keeps a new holder from taking the place of these nodes.
+pub async fn await_new_holders(client: &CheckedClient, nodes: &[u64], notify: Notify<'_>) {
+    if let Some(wait) = cross_check::wait_before_stop(client, nodes).await {
+        notify(Notice::Waiting(wait.to_string()));
+        tokio::time::sleep(wait.0).await;
+    }
+}
+
 /// Asks the holders themselves whether enough of them remain without the member `leaving`.
 pub(super) async fn check_enough_remain(
     client: &CheckedClient,

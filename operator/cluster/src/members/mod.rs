@@ -3,6 +3,8 @@
 
 mod holders;
 
+pub use holders::await_new_holders;
+
 use crate::Notify;
 use consigner_base::durable;
 use consigner_base::error::{Context as _, one_line};
@@ -102,6 +104,7 @@ pub async fn change(
         Change::Add(_) | Change::Promote(_) | Change::Move(_) | Change::TransferLeader(_) => None,
     };
     if let Some(id) = leaving.filter(|_| !terms.allow_too_few_holders) {
+        await_new_holders(client, &[id], notify).await;
         holders::check_enough_remain(client, id, wait).await?;
     }
 

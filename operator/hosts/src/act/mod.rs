@@ -143,6 +143,9 @@ impl Actor<'_> {
     }
 
     async fn set_aside(&self, id: u64, former: Option<u64>) -> Result<()> {
+        if !self.options.allow_too_few_holders {
+            self.tools.await_new_holders(former.as_slice()).await;
+        }
         // Ask for the join token first, so that the old node keeps running if the cluster refuses the new id.
         self.tools.make_token(self.goal, id).await?;
         self.await_cluster(|cluster| {

@@ -35,6 +35,9 @@ impl Actor<'_> {
         has_new_program: bool,
         waiver: Option<Waiver>,
     ) -> Result<()> {
+        if waiver.is_none() {
+            self.tools.await_new_holders(&[id]).await;
+        }
         let node = &Service::Node(id);
         // After an interrupted run, the process may have other settings than the files.
         let found = self.found(node)?;

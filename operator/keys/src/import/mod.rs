@@ -214,6 +214,10 @@ async fn import_from(
     }
     selection.confirm(&to_send, console)?;
     opening.refused = ask_about_deleted_keys(&sender, &to_send, console).await?;
+    if let Some(wait) = view.wait_before_repair(&to_send).filter(|_| !sets_floors) {
+        console.tell(Event::Waiting(&wait.to_string()));
+        tokio::time::sleep(wait.0).await;
+    }
     prepare_holders(&view, to_announce)
         .await
         .context(NOTHING_SENT)?;

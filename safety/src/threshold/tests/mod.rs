@@ -10,6 +10,7 @@ mod resume;
 mod sets;
 mod together;
 mod view;
+mod waits;
 
 use super::command::Report;
 use super::holder::{FloorTerms, Holder, Record, Waivers};

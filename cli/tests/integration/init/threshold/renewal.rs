@@ -49,6 +49,12 @@ async fn a_repair_sets_a_floor_only_at_a_new_holder() {
         [true, true, true, false]
     );
 
+    // No other holder may stop until the new one can take its place.
+    let may_stop = "cluster status --dir cluster --may-stop 1 --wait 2min";
+    cluster.site.ends(0, may_stop);
+    let [.., new] = records(&cluster, key).await;
+    assert!(new.floor.unwrap().marks.target < cluster.epoch());
+
     let after_rollback = format!("{REPAIR} --fresh-shares --old-holders-stopped");
     assert_says(
         &cluster.site.ends(0, &after_rollback),
