@@ -75,8 +75,7 @@ impl Change {
                 MemberIds::One(id) => own.voters.contains(id),
                 MemberIds::Many(ids) => ids.iter().all(|id| own.voters.contains(id)),
             },
-            // A status does not show which address the log has for a member, so repeat the move.
-            Self::Move(_) => self.post(node).await.map(|_| true)?,
+            Self::Move(_) => true,
             Self::Remove(id) => !is_member(*id),
             Self::TransferLeader(to) => own.leader == to.or(Some(answer.leader)),
         })
@@ -112,6 +111,10 @@ pub async fn change(
     let make = async |node: &ClusterClient| {
         retry(wait, CallError::is_transient, || change.post(node)).await
     };
+    if matches!(change, Change::Move(_)) {
+        let node = client.unchecked("a move is told to one node, which may have no quorum");
+        return Ok(make(&node).await?);
+    }
     let members = cross_check::call(client, make, async |node, members| {
         change.is_done_at(node, members).await
     });
