@@ -259,7 +259,12 @@ impl<S: Site> Restorer<'_, S> {
         let Some(planned) = planned.filter(|_| !job.is_trial && !job.goes_back) else {
             return Ok(None);
         };
-        let stops = tools.last_stops(&job.goal, &facts.share_places(job)).await;
+        // One host could be two witnesses under the addresses that its own disk names.
+        let mut places = facts.share_places(job);
+        places.retain(|place| {
+            job.node_on(&place.host).is_some() || job.former_hosts.contains(&place.host)
+        });
+        let stops = tools.last_stops(&job.goal, &places).await;
 
         let mut deletions = stops.deletions();
         deletions.retain(|key, _| planned.contains(key));
@@ -269,8 +274,12 @@ impl<S: Site> Restorer<'_, S> {
 
         let mut lacking = &stops.imports() - &(planned - &plan.deleted);
         lacking.retain(|key| !job.record.flags.deleted_by_operator.contains(key));
-        if let Some(keys) = &facts.keys {
-            lacking = &lacking - keys;
+        // The operator may have imported such a key since. That the log lists it proves nothing.
+        if !lacking.is_empty()
+            && facts.progress.is_some()
+            && let Ok(view) = View::fetch(&self.client(), &[]).await
+        {
+            lacking = &lacking - &view.select(KeyView::is_dealt);
         }
         Ok((!lacking.is_empty()).then_some(Problem::OnlyAtOldHolders(lacking)))
     }

@@ -697,13 +697,16 @@ impl<'a> Planner<'a> {
             .extend(actions.into_iter().map(Step::on_cluster));
     }
 
-    /// Whether the newest source of an old cluster shows doppelganger protection.
+    /// Whether the newest source of an old cluster shows doppelganger protection. With threshold keys all must,
+    /// because one host can forge the newest.
     fn was_protected(&self, cluster: ClusterId) -> bool {
-        let sources = self.facts.sources(self.job);
-        let newest = sources
-            .filter(|source| source.identity.cluster_id == cluster)
-            .max_by_key(|source| source.position);
-        newest.is_some_and(|source| source.state.is_protected())
+        let sources = || {
+            let sources = self.facts.sources(self.job);
+            sources.filter(|source| source.identity.cluster_id == cluster)
+        };
+        let is_protected = |source: &Source| source.state.is_protected();
+        let newest = sources().max_by_key(|source| source.position);
+        newest.is_some_and(is_protected) && (!self.job.has_shares || sources().all(is_protected))
     }
 
     fn reason_to_wait(&self) -> Option<Problem> {
