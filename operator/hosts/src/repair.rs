@@ -1,10 +1,12 @@
 //! The repair of threshold keys that follows a change of hosts or a restore. Without keystores, it first gathers
 //! the keys from the shares on the hosts.
 
+use crate::facts::Facts;
 use crate::tools::{RepairJob, StepResult, Tools, connect, failure_of};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, durable};
-use consigner_directory::goal::{Goal, REPAIR_BATCH};
+use consigner_directory::goal::{Goal, NODE_SETTINGS, REPAIR_BATCH, Service};
+use consigner_directory::settings;
 use consigner_operator_keys::gather::{BatchFile, Gatherer, LastStops};
 use consigner_operator_keys::import::{ImportRequest, Scope, import, import_gathered};
 use consigner_operator_keys::interrupt;
@@ -15,6 +17,9 @@ use std::collections::BTreeSet;
 /// How many of a host's keys for the batch file are tried, the latest first. Each interrupted run may add one.
 const BATCH_KEYS_MAX: usize = 1_000;
 
+/// How many of a host's folders with dismissed nodes are asked for shares. Each costs a call.
+const FOLDERS_MAX: usize = 32;
+
 /// The files of a node that may have shares.
 pub struct SharePlace {
     pub host: String,
@@ -24,6 +29,37 @@ pub struct SharePlace {
     pub is_distrusted: bool,
     /// Whether the host has been dismissed. It gets no password then, because it may be compromised.
     pub is_dismissed: bool,
+}
+
+/// Where the dismissed nodes may still have shares: on a host of their own, or beside the node that has replaced them.
+pub(crate) fn former_places(goal: &Goal, facts: &Facts) -> Vec<SharePlace> {
+    let place = |host: &str, folder: Option<&str>| SharePlace {
+        host: host.to_owned(),
+        folder: folder.map(str::to_owned),
+        is_distrusted: !goal.has_node_on(host),
+        is_dismissed: !goal.has_node_on(host),
+    };
+    let is_dismissed = |config: &str| {
+        settings::identity(config)
+            .is_some_and(|(cluster, id)| cluster == goal.cluster && goal.node(id).is_none())
+    };
+
+    let own_hosts = goal.dismissed.values().flatten();
+    let own_hosts = own_hosts.filter(|host| !goal.has_node_on(host));
+    let mut places: Vec<_> = own_hosts.map(|host| place(host, None)).collect();
+    for node in &goal.nodes {
+        let Ok(found) = &facts.services[&Service::Node(node.id)] else {
+            continue;
+        };
+        let host = goal.host_of(node.id);
+        let set_aside = found.texts.iter().filter_map(|(path, config)| {
+            let folder = path.strip_suffix(&format!("/config/{NODE_SETTINGS}"))?;
+            is_dismissed(config).then(|| place(host, Some(folder)))
+        });
+        places.extend(set_aside.take(FOLDERS_MAX));
+        places.extend(is_dismissed(found.text(NODE_SETTINGS)).then(|| place(host, None)));
+    }
+    places
 }
 
 impl Tools {

@@ -8,7 +8,7 @@ use crate::findings::{Refusal, Remark};
 use crate::options::{Options, Repair, Scope};
 use crate::plan::{self, Action, Plan, Step};
 use crate::remote::Lock;
-use crate::repair::SharePlace;
+use crate::repair::{SharePlace, former_places};
 use crate::survey::{SETTLE_TIME, survey};
 use crate::tools::{RepairJob, Tools, await_health, check_shares, connect};
 use consigner_base::durable::{self, PUBLIC};
@@ -276,18 +276,12 @@ impl Run<'_> {
         let required = view.repairable();
         let result = tools.gather(goal, &places, &listed, &required).await;
 
-        // A host that leaves is asked only if need be, because it may leave for being faulty, and could stall the run.
-        let mut dismissed: Vec<_> = goal.dismissed.values().flatten().collect();
-        dismissed.retain(|host| !goal.has_node_on(host));
-        if result.is_ok() || dismissed.is_empty() {
+        // A node that leaves is asked only if need be, because it may leave for being faulty, and could stall the run.
+        let former = former_places(goal, facts);
+        if result.is_ok() || former.is_empty() {
             return result;
         }
-        places.extend(dismissed.into_iter().map(|host| SharePlace {
-            host: host.clone(),
-            folder: None,
-            is_distrusted: true,
-            is_dismissed: true,
-        }));
+        places.extend(former);
         tools.gather(goal, &places, &listed, &required).await
     }
 

@@ -61,6 +61,8 @@ pub(crate) struct Host {
     pub installed: Folder,
     /// The nodes that were moved away, the latest first.
     pub set_aside: Vec<Folder>,
+    /// The nodes that were replaced here earlier. They are no sources, but have shares if their repair has failed.
+    pub replaced: Vec<Folder>,
 }
 
 /// The files of one node.
@@ -249,7 +251,8 @@ impl Facts {
             .filter(|(name, _)| job.keeps_keyholder_file(name))
         {
             let installed = is_related(&host.installed).then_some(None);
-            let set_aside = host.set_aside.iter().filter(|folder| is_related(folder));
+            let set_aside = host.set_aside.iter().chain(&host.replaced);
+            let set_aside = set_aside.filter(|folder| is_related(folder));
             let folders = installed
                 .into_iter()
                 .chain(set_aside.map(|folder| Some(folder.path.clone())));

@@ -68,6 +68,7 @@ impl Site for Folders<'_> {
             is_running: is_running(folder),
             newer_file: None,
             installed,
+            replaced: Vec::new(),
             set_aside: old
                 .exists()
                 .then(|| describe(folder, &old))

@@ -144,6 +144,11 @@ impl<'a> Machines<'a> {
             }
         });
 
+        // Only the latest folder, and those that a restore has marked, are sources. The others hold nodes that were
+        // replaced long ago, perhaps because they were damaged.
+        let (set_aside, replaced) = set_aside
+            .partition(|folder| folder.successor.is_some() || folder.path.ends_with("/latest"));
+
         let installed = folder(service.text(NODE_SETTINGS), &job.goal.data_dir);
         let is_old = installed
             .node
@@ -157,11 +162,8 @@ impl<'a> Machines<'a> {
             is_running: service.state == State::Running,
             newer_file: newer_file(&job.goal.targets[&node], &service).filter(|_| is_old),
             installed,
-            // Keep the latest folder, and those that a restore has marked. The others hold nodes that were
-            // replaced long ago, perhaps because they were damaged.
-            set_aside: set_aside
-                .filter(|folder| folder.successor.is_some() || folder.path.ends_with("/latest"))
-                .collect(),
+            set_aside,
+            replaced,
         }))
     }
 }

@@ -46,6 +46,13 @@ apply
 leaves_no_batch cluster
 sign >replaced.json
 
+# A sound node is replaced on its own host, and has the share that another host withholds.
+consigner init node --dir cluster 10.0.0.2 --replaces 2
+mv $file $file.hidden
+apply
+mv $file.hidden $file
+leaves_no_batch cluster
+
 # The cluster is lost with one more host.
 for n in 1 2 3 5; do ssh 10.0.0.$n systemctl disable --now consigner; done
 rm -r machines/10.0.0.2/lib/consigner/*
