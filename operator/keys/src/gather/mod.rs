@@ -124,12 +124,18 @@ fn join_any_dealing(
     }
 
     // A share that has no other beside it is no dealing, whatever threshold its host claims.
-    let complete = dealings
-        .into_iter()
-        .find(|((_, holders), shares)| shares.len() >= threshold((*holders).into()).max(2));
-    complete
-        .map(|((_, holders), shares)| join_dealing(key, holders, &shares, distrusted))
-        .transpose()
+    dealings.retain(|(_, holders), shares| shares.len() >= threshold((*holders).into()).max(2));
+
+    let mut result = Ok(None);
+    for ((_, holders), shares) in dealings {
+        result = join_dealing(key, holders, &shares, distrusted).map(Some);
+        // A distrusted host must not hide a good dealing by completing an old one with a wrong share.
+        let is_distrusted = |share: &&Share| distrusted.contains(&share.host.as_str());
+        if result.is_ok() || !shares.iter().any(is_distrusted) {
+            break;
+        }
+    }
+    result
 }
 
 fn join_dealing(

@@ -102,6 +102,16 @@ fn a_wrong_share_fails_and_names_its_host_if_there_is_a_spare_one() {
 }
 
 #[test]
+fn a_distrusted_host_cannot_hide_a_dealing_behind_an_older_one() {
+    let mut offers = dealt(1, 4);
+    offers.truncate(3);
+    offers[0].3 = interop_secret(1);
+    offers.extend(dealt(2, 4));
+    assert_eq!(gather_despite(&["host0"], &offers, no_batch()), Ok(true));
+    assert!(gather(&offers, no_batch()).is_err());
+}
+
+#[test]
 fn a_key_without_shares_comes_from_the_batch_file_if_a_host_has_its_key() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("batch");
