@@ -12,11 +12,13 @@ use consigner_base::error::{Context as _, Error};
 use consigner_client::cross_check::resume::is_resume_awaited;
 use consigner_client::cross_check::{Checked, View, history};
 use consigner_client::{CheckedClient, keys, retry};
+use consigner_directory::goal::REPAIR_BATCH;
 use consigner_directory::restore_record::{Record, STARTED, Stage, write_file};
 use consigner_hosts::Tools;
 use consigner_hosts::act::Actor;
 use consigner_hosts::options::Scope;
 use consigner_hosts::survey::survey;
+use consigner_operator_keys::gather::BatchFile;
 use consigner_operator_keys::import;
 use consigner_rules::PublicKey;
 use consigner_safety::restore::is_resume_accepted;
@@ -335,13 +337,31 @@ impl<S: Site> Restorer<'_, S> {
                 .certain()?;
         }
 
-        let scope = import::Scope::Restored(self.keys_to_deal(plan).await?);
-        tools.repair(&job.goal, scope).await?;
+        let keys = self.keys_to_deal(plan).await?;
+        let settled = &keys | &job.record.flags.deleted_by_operator;
+        tools
+            .repair(&job.goal, import::Scope::Restored(keys))
+            .await?;
+        let erased = self.erase_old_batches(&settled);
+        self.left.extend(erased.err().map(Problem::Failed));
 
         // Resume again, because the first resume may have missed a holder, and a resume's floor lasts longer
         // than a repair's.
         let resumed = tools.resume(&job.goal, &job.resume).await;
         self.left.extend(resumed.err().map(Problem::Failed));
+        Ok(())
+    }
+
+    /// Deletes an interrupted repair's batch from the old directories, unless it has a key that is not `settled`. With
+    /// its key, which the old hosts keep, that file would give the whole keys.
+    fn erase_old_batches(&self, settled: &BTreeSet<PublicKey>) -> Result<(), Error> {
+        for earlier in &self.job.record.earlier {
+            let file = earlier.dir.join(REPAIR_BATCH);
+            if file.exists() && BatchFile::keys_in(&file)?.is_subset(settled) {
+                std::fs::remove_file(&file)
+                    .with_context(|| format!("delete {}, which has whole keys", file.display()))?;
+            }
+        }
         Ok(())
     }
 

@@ -28,7 +28,7 @@ apply
 leaves_no_batch cluster
 
 # An earlier copy of the directory still has the file, whose key is gone.
-mv repair-batch cluster/
+cp repair-batch cluster/
 ends 0 "1 imported" apply
 leaves_no_batch cluster
 sign >repeated.json
@@ -56,9 +56,11 @@ leaves_no_batch cluster
 # The cluster is lost with one more host.
 for n in 1 2 3 5; do ssh 10.0.0.$n systemctl disable --now consigner; done
 rm -r machines/10.0.0.2/lib/consigner/*
+mv repair-batch cluster/
 consigner init restore --dir cluster --to restored
 consigner restore --dir restored --yes
 leaves_no_batch restored
+leaves_no_batch cluster
 sign >restored.json
 
 # Only the holders know that the key was deleted after the backup.
