@@ -4,7 +4,7 @@
 //! log's. So the holders are told directly, and each difference that remains is returned as a doubt.
 //! `consigner_safety::resume` decides the sequence of calls.
 
-use super::{Checked, holders_to_tell, post, status_fact};
+use super::{Checked, call, holders_to_tell, status_fact};
 use crate::holders::{Census, Holders};
 use crate::{CallError, CheckedClient, ClusterClient};
 use consigner_base::error::one_line;
@@ -81,7 +81,11 @@ pub async fn change_holds(
         no_other_signer,
         ..Resume::default()
     };
-    post(client, path::RESUME, &request).await
+    let change = async |node: &ClusterClient| node.post(path::RESUME, &request).await;
+    // A node that finds nothing left to change confirms the change too.
+    let repeat =
+        async |node: &ClusterClient, _: &Resumed| resume_at(node, &request).await.map(|_| true);
+    call(client, change, repeat).await
 }
 
 /// Sets or corrects the floors of the log and, with threshold keys, of the holders. In that case, a request
