@@ -83,6 +83,11 @@ pub async fn rewrap(
     let endpoint =
         &client.unchecked("every member must show the new data key, and two that no other is left");
 
+    // No wait would mend a wrong list of holders.
+    if client.has_threshold_keys() {
+        retry_and_explain(console, timeout, || cross_check::members(client)).await?;
+    }
+
     // Wait for every member: one that is down might be unable to unwrap the new data key, and
     // nobody would notice until it restarts.
     let views = wait_for_members(console, client, timeout, |views| {

@@ -28,13 +28,11 @@ use consigner_wire::cluster_health::ClusterHealth;
 use consigner_wire::holder_health::HolderHealth;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long a change may take to reach a second node.
 const REPLICATION_TIME: Duration = Duration::from_secs(3);
-
-const NOT_LISTED: &str = "it is down, or not a listed holder. Start it, correct the list of holders, or remove it \
-     with `consigner cluster remove`";
 
 pub const UNMARKED: &str = "this certificate is not marked for threshold keys, so it cannot reach their holders. \
      Use the newest administrator's folder";
@@ -133,13 +131,24 @@ pub async fn members(client: &CheckedClient) -> Result<Members, CallError> {
         let mut claims = answers.values().filter(|(node, ..)| *node == id);
         match (claims.next(), claims.next()) {
             (Some((_, url, _)), None) => Ok(url.clone()),
-            (None, _) => Err(NOT_LISTED.to_owned()),
+            (None, _) => Err("no listed node answers for it".to_owned()),
             (Some((_, one, _)), Some((_, other, _))) => Err(format!(
                 "both {one} and {other} claim its id; replace the host that is wrong"
             )),
         }
     };
     let ids = answers.agree_on(|(.., ids)| ids.clone())?;
+    let listed: BTreeSet<_> = answers.values().map(|(node, ..)| node).collect();
+    let unlisted = ids.iter().find(|id| !listed.contains(id));
+    if let Some(id) = unlisted.filter(|_| listed.len() == holders.names().len()) {
+        return Err(CallError::Holders {
+            reason: format!(
+                "node {id} is not a listed holder. Correct the list of holders, or first remove that member \
+                 with `consigner cluster remove`"
+            ),
+            is_transient: false,
+        });
+    }
     Ok(ids.into_iter().map(|id| (id, url_of(id))).collect())
 }
 
