@@ -314,7 +314,8 @@ impl Facts {
     }
 
     fn proof_for(&self, member: &OldMember, job: &Job) -> Proof {
-        let (cluster, id) = (member.cluster, member.node);
+        let cluster = member.cluster;
+        let id = member.node;
         let mut directories = job.record.earlier.iter();
         if directories.any(|earlier| earlier.cluster == cluster && earlier.left.contains(&id)) {
             return Proof::FirstHand;

@@ -53,6 +53,7 @@ pub(super) async fn pass_on_deletions(client: &CheckedClient, notify: Notify<'_>
 pub async fn await_new_holders(client: &CheckedClient, nodes: &[u64], notify: Notify<'_>) {
     if let Some(wait) = cross_check::wait_before_stop(client, nodes).await {
         notify(Notice::Waiting(wait.to_string()));
+        // A floor passes by the clock alone, so there is nothing to poll.
         tokio::time::sleep(wait.0).await;
     }
 }

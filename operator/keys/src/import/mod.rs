@@ -216,6 +216,7 @@ async fn import_from(
     opening.refused = ask_about_deleted_keys(&sender, &to_send, console).await?;
     if let Some(wait) = view.wait_before_repair(&to_send).filter(|_| !sets_floors) {
         console.tell(Event::Waiting(&wait.to_string()));
+        // A floor passes by the clock alone, so there is nothing to poll.
         tokio::time::sleep(wait.0).await;
     }
     prepare_holders(&view, to_announce)

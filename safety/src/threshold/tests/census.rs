@@ -277,7 +277,8 @@ fn floors_are_kept_only_by_a_threshold_of_signers_without_a_sign_of_another_sign
 #[test]
 fn a_deletion_in_an_old_holders_file_stands_until_two_hosts_have_a_later_import() {
     let stop = |at_ms, is_deletion| LastStop { at_ms, is_deletion };
-    let (import, deletion) = (|at_ms| stop(at_ms, false), |at_ms| stop(at_ms, true));
+    let import = |at_ms| stop(at_ms, false);
+    let deletion = |at_ms| stop(at_ms, true);
     for (stops, is_trusted, expected) in [
         ([import(1), import(1), import(1)], true, vec![]),
         ([deletion(2), import(1), import(1)], true, vec![0]),
@@ -295,7 +296,8 @@ fn a_deletion_in_an_old_holders_file_stands_until_two_hosts_have_a_later_import(
 #[test]
 fn an_import_in_two_old_holders_files_stands_until_two_have_a_later_deletion() {
     let stop = |at_ms, is_deletion| LastStop { at_ms, is_deletion };
-    let (import, deletion) = (|at_ms| stop(at_ms, false), |at_ms| stop(at_ms, true));
+    let import = |at_ms| stop(at_ms, false);
+    let deletion = |at_ms| stop(at_ms, true);
     for (stops, expected) in [
         (vec![import(1)], false),
         (vec![import(1), import(1), deletion(9)], true),

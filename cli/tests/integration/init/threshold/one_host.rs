@@ -37,6 +37,16 @@ fn start_nodes(cluster: &mut Cluster, line: &str) {
     }
 }
 
+/// Loses the cluster, and starts all nodes of a restore whose holders are new, and so cannot contradict the log.
+fn begin_restore_with_new_holders(cluster: &mut Cluster) {
+    lose(cluster);
+    cluster
+        .site
+        .shell("rm lost/node*/data/keyholder-watermarks");
+    start_nodes(cluster, RESTORE);
+    start_nodes(cluster, RESTORE);
+}
+
 /// How many holders have a share of the key, and how many know of its deletion.
 async fn at_holders(cluster: &Cluster, key: PublicKey) -> (usize, usize) {
     let reports = reports_of(&cluster.site, key).await;
@@ -110,14 +120,7 @@ async fn a_restore_deals_no_key_that_a_member_adds_to_the_new_log() {
     cluster
         .site
         .ends(0, &format!("{IMPORT} --pubkey-file keys.txt"));
-    lose(&mut cluster);
-    // New holders cannot contradict the log.
-    cluster
-        .site
-        .shell("rm lost/node*/data/keyholder-watermarks");
-
-    start_nodes(&mut cluster, RESTORE);
-    start_nodes(&mut cluster, RESTORE);
+    begin_restore_with_new_holders(&mut cluster);
     let forged = json!({"keys": [], "shared": [foreign]});
     post(&cluster.admin(), path::KEYS_IMPORT, &forged).await;
 
@@ -139,16 +142,10 @@ async fn a_restore_deals_no_key_that_a_member_adds_to_the_new_log() {
 async fn a_restore_fails_if_a_member_takes_a_key_out_of_the_new_log() {
     let mut cluster = Cluster::with_shares(4);
     let [_, _, taken] = cluster.keys();
-    lose(&mut cluster);
-    // New holders cannot contradict the log.
-    cluster
-        .site
-        .shell("rm lost/node*/data/keyholder-watermarks");
-
-    start_nodes(&mut cluster, RESTORE);
-    start_nodes(&mut cluster, RESTORE);
+    begin_restore_with_new_holders(&mut cluster);
     let route = format!("{}?{HOLDERS_STOPPED}", path::KEYS_DELETE);
-    let (admin, request) = (cluster.admin(), json!({"pubkeys": [taken]}));
+    let admin = cluster.admin();
+    let request = json!({"pubkeys": [taken]});
     // The key leaves the log, but a cluster that is not resumed gives no history.
     admin.post::<Value>(&route, &request).await.unwrap_err();
 
