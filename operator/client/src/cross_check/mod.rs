@@ -47,16 +47,19 @@ pub async fn status_fact<T: Clone + PartialEq>(
         return Ok(Checked::sure(read(&admin::status(&client.inner).await?)));
     };
 
-    let ask = async |node: &ClusterClient| {
-        let mut status = admin::status(node).await?;
-        status.nodes.retain(|member| member.id == status.node);
-        Ok(read(&status))
-    };
+    let ask = async |node: &ClusterClient| Ok(read(&own_status(node).await?));
     let answers = holders.read(ask).await?;
     Ok(Checked::doubted(
         answers.agree_on(T::clone)?,
         answers.doubt(),
     ))
+}
+
+/// A node's status without the other members' reports, which it only passes on.
+async fn own_status(node: &ClusterClient) -> Result<ClusterStatus, CallError> {
+    let mut status = admin::status(node).await?;
+    status.nodes.retain(|member| member.id == status.node);
+    Ok(status)
 }
 
 /// With threshold keys, fails unless `agrees` accepts the status of two listed nodes. With whole keys, does

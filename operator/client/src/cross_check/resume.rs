@@ -4,7 +4,7 @@
 //! log's. So the holders are told directly, and each difference that remains is returned as a doubt.
 //! `consigner_safety::resume` decides the sequence of calls.
 
-use super::{Checked, call, holders_to_tell, status_fact};
+use super::{Checked, call, holders_to_tell, own_status, status_fact};
 use crate::holders::{Census, Holders};
 use crate::{CallError, CheckedClient, ClusterClient};
 use consigner_base::error::one_line;
@@ -65,11 +65,12 @@ pub enum Outcome {
 
 /// Whether the cluster signs nothing until it is resumed.
 pub async fn is_resume_awaited(client: &CheckedClient) -> Result<Checked<bool>, CallError> {
-    let awaits = |status: &ClusterStatus| {
-        let mut times = status.reports().flat_map(|node| &node.description.time);
-        times.any(|time| time.awaits_resume)
-    };
-    status_fact(client, awaits).await
+    status_fact(client, awaits_resume).await
+}
+
+fn awaits_resume(status: &ClusterStatus) -> bool {
+    let mut times = status.reports().flat_map(|node| &node.description.time);
+    times.any(|time| time.awaits_resume)
 }
 
 /// Changes the doppelganger holds, and leaves the floors alone. Only the log has holds, so no holder is told.
@@ -82,10 +83,31 @@ pub async fn change_holds(
         ..Resume::default()
     };
     let change = async |node: &ClusterClient| node.post(path::RESUME, &request).await;
-    // A node that finds nothing left to change confirms the change too.
-    let repeat =
-        async |node: &ClusterClient, _: &Resumed| resume_at(node, &request).await.map(|_| true);
+    // A node refuses the repetition both if nothing is left to change, and if it cannot change anything, as in a
+    // pause. Its status tells which.
+    let repeat = async |node: &ClusterClient, answer: &Resumed| {
+        let _may_be_refused = resume_at(node, &request).await?;
+        let status = own_status(node).await?;
+        let mut holds = status.reports().map(|node| &node.description.holds);
+        Ok(!awaits_resume(&status)
+            && holds.all(|own| {
+                own.held() <= answer.holds.held() && own.blocked <= answer.holds.blocked
+            }))
+    };
     call(client, change, repeat).await
+}
+
+/// Returns a doubt if the nodes have more blocked keys than one node's `answer` says.
+async fn hidden_blocks(client: &CheckedClient, answer: &Resumed) -> Option<String> {
+    let read = |status: &ClusterStatus| {
+        let holds = status.reports().map(|node| &node.description.holds);
+        holds.map(|holds| holds.blocked).max().unwrap_or(0)
+    };
+    match status_fact(client, read).await.and_then(Checked::certain) {
+        Ok(blocked) => (blocked > answer.holds.blocked)
+            .then(|| format!("{blocked} keys stay blocked. See `consigner cluster status`")),
+        Err(error) => Some(format!("keys may stay blocked: {}", one_line(&error))),
+    }
 }
 
 /// Sets or corrects the floors of the log and, with threshold keys, of the holders. In that case, a request
@@ -146,6 +168,9 @@ pub async fn resume(
         return Ok(Checked::doubted(Outcome::NotStalled, found));
     }
 
+    if found.is_empty() {
+        found.extend(hidden_blocks(client, &answer).await);
+    }
     let reports = holders.resume_floors().await;
     let outcome = confirmed_outcome(answer, source, bounds, logged, &reports);
     Ok(Checked::doubted(outcome, doubts.into_iter().chain(found)))

@@ -10,7 +10,7 @@ use consigner_base::time::now_secs;
 use consigner_net::Response;
 use consigner_rules::PublicKey;
 use consigner_testkit::wait::eventually;
-use consigner_wire::{HOLDERS_STOPPED, path};
+use consigner_wire::{HOLDERS_STOPPED, Resumed, path};
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -223,4 +223,30 @@ fn a_feigned_change_fails(cluster: &Cluster, front: &Front) {
     assert_says(&removal, &["node 1 may still be a member"]);
     let withdrawal = site.ends(1, "policy apply --dir cluster --withdraw validator");
     assert_says(&withdrawal, &["the policy may not be in force"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn one_host_cannot_feign_that_a_waiting_cluster_holds_no_key() {
+    let mut cluster = Cluster::with_shares(4);
+    begin_restore_with_new_holders(&mut cluster);
+    cluster.kill("node1");
+    let front = Front::serve(&cluster.site, &["admin"]).await;
+    let mut run = front.run_command(&cluster.site, "node1");
+    cluster.site.spawn("node1", &mut run);
+    cluster.site.until_started("node1");
+
+    front.meddle(|call| match call.uri.path() {
+        path::RESUME => Handling::Answer(Some(Response {
+            status: StatusCode::OK,
+            headers: HeaderMap::new(),
+            body: json!(Resumed::default()).to_string().into(),
+        })),
+        _ => Handling::Forward(Box::new(Some)),
+    });
+    for flag in ["", "--no-other-signer"] {
+        let line = format!("cluster resume --dir cluster {flag}");
+        let said = cluster.site.ends(1, line.trim_end());
+        assert_says(&said, &["the holds may be as they were"]);
+    }
 }
