@@ -21,6 +21,7 @@ use consigner_keys::memory::scrubbed;
 use consigner_keys::threshold::join;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::{ShareId, threshold};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,12 +70,7 @@ impl Gatherer {
 
     /// Takes what [`send_shares`] has printed on this host.
     pub fn add(&mut self, host: &str, output: &str) -> Result<()> {
-        let (_, answer) = output
-            .rsplit_once(ANSWER_MARK)
-            .context("its answer has no shares")?;
-        let sent: Vec<SentShare> = serde_json::from_str(answer.lines().next().unwrap_or_default())
-            .context("its answer cannot be read")?;
-
+        let sent: Vec<SentShare> = read_answer(output, ANSWER_MARK)?;
         for SentShare { pubkey, id, parcel } in sent {
             let Some(shares) = self.shares.get_mut(&pubkey) else {
                 continue;
@@ -93,12 +89,14 @@ impl Gatherer {
         Ok(())
     }
 
-    /// Joins each key that has enough shares, or takes it from the batch of an interrupted repair. Fails if a share
-    /// is wrong, unless its host is among the `distrusted` and the others' shares are enough.
+    /// Takes each key from the batch of an interrupted repair, or else joins it if it has enough shares. Fails if one
+    /// of those is wrong, unless its host is among the `distrusted` and the others' shares are enough.
     pub fn finish(self, batch_file: BatchFile, distrusted: &[&str]) -> Result<Gathered> {
         let mut secrets = batch_file.secrets()?;
         for (key, shares) in &self.shares {
-            if let Some(secret) = join_any_dealing(key, shares, distrusted)? {
+            if !secrets.contains_key(key)
+                && let Some(secret) = join_any_dealing(key, shares, distrusted)?
+            {
                 secrets.insert(*key, secret);
             }
         }
@@ -109,6 +107,15 @@ impl Gatherer {
             batch_file,
         })
     }
+}
+
+/// Reads the JSON that follows the last `mark` in a host's output.
+fn read_answer<T: DeserializeOwned>(output: &str, mark: &str) -> Result<T> {
+    let (_, answer) = output
+        .rsplit_once(mark)
+        .context("its answer has no shares")?;
+    serde_json::from_str(answer.lines().next().unwrap_or_default())
+        .context("its answer cannot be read")
 }
 
 /// Returns `None` if no dealing has enough shares.

@@ -2,6 +2,7 @@
 //! files, and then only the log would decide which keys come back.
 
 use super::host::read_files;
+use super::read_answer;
 use consigner_base::error::Result;
 use consigner_rules::PublicKey;
 use consigner_rules::threshold::census::{LastStop, is_import_standing, standing_deletions};
@@ -30,10 +31,7 @@ impl LastStops {
     pub fn add(&mut self, host: &str, is_distrusted: bool, output: &str) {
         self.distrusted
             .extend(is_distrusted.then(|| host.to_owned()));
-        let answer = output.rsplit_once(ANSWER_MARK);
-        let line = answer.and_then(|(_, answer)| answer.lines().next());
-        let sent: Option<Vec<(PublicKey, LastStop)>> =
-            line.and_then(|line| serde_json::from_str(line).ok());
+        let sent = read_answer::<Vec<(PublicKey, LastStop)>>(output, ANSWER_MARK);
         for (key, stop) in sent.into_iter().flatten() {
             let hosts = self.by_key.entry(key).or_default();
             let latest = hosts.entry(host.to_owned()).or_insert(stop);

@@ -127,6 +127,9 @@ fn a_key_without_shares_comes_from_the_batch_file_if_a_host_has_its_key() {
     assert_eq!(gather(&dealt(1, 4), unopened()), Ok(true));
     reopen().keep(&[&second]).unwrap();
     assert_eq!(gather(&[], reopen()), Ok(true));
+    let mut spoiled = dealt(1, 4);
+    spoiled[0].3 = interop_secret(1);
+    assert_eq!(gather(&spoiled[..3], reopen()), Ok(true));
 
     written.release(&first.public_key());
     written.keep(&[&second]).unwrap();
