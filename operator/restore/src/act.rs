@@ -8,6 +8,7 @@ use crate::problem::{Problem, Result};
 use crate::site::{FirstNodeReport, Site};
 use crate::step::{Action, Step};
 use crate::survey::progress;
+use consigner_base::durable::sync_parent;
 use consigner_base::error::{Context as _, Error};
 use consigner_client::cross_check::resume::is_resume_awaited;
 use consigner_client::cross_check::{Checked, View, history};
@@ -167,8 +168,12 @@ impl<S: Site> Restorer<'_, S> {
         let job = self.job;
         self.check_are_absent(&plan.deleted).await?;
         // The record is read again, because this very run may have resumed.
-        let is_wanted = Record::read(&job.goal.dir)?.is_resume_wanted;
-        if is_resume_accepted(self.is_resumed().await?, job.is_yet_to_repair(), is_wanted) {
+        let by_operator = Record::read(&job.goal.dir)?.operator_has_resumed;
+        if is_resume_accepted(
+            self.is_resumed().await?,
+            job.is_yet_to_repair(),
+            by_operator,
+        ) {
             return Ok(());
         }
 
@@ -194,7 +199,7 @@ impl<S: Site> Restorer<'_, S> {
         if self.is_resumed().await? {
             return Ok(Record::update(&job.goal.dir, |record| {
                 record.stage = record.stage.max(Stage::Resumed);
-                record.is_resume_wanted = job.has_shares;
+                record.operator_has_resumed = job.has_shares;
             })?);
         }
         result?;
@@ -342,7 +347,7 @@ impl<S: Site> Restorer<'_, S> {
         tools
             .repair(&job.goal, import::Scope::Restored(keys))
             .await?;
-        let erased = self.erase_old_batches(&settled);
+        let erased = self.erase_old_batches(&settled).await;
         self.left.extend(erased.err().map(Problem::Failed));
 
         // Resume again, because the first resume may have missed a holder, and a resume's floor lasts longer
@@ -352,15 +357,26 @@ impl<S: Site> Restorer<'_, S> {
         Ok(())
     }
 
-    /// Deletes an interrupted repair's batch from the old directories, unless it has a key that is not `settled`. With
-    /// its key, which the old hosts keep, that file would give the whole keys.
-    fn erase_old_batches(&self, settled: &BTreeSet<PublicKey>) -> Result<(), Error> {
-        for earlier in &self.job.record.earlier {
-            let file = earlier.dir.join(REPAIR_BATCH);
-            if file.exists() && BatchFile::keys_in(&file)?.is_subset(settled) {
-                std::fs::remove_file(&file)
-                    .with_context(|| format!("delete {}, which has whole keys", file.display()))?;
+    /// Deletes an interrupted repair's batch from the old directories. With its key, which the old hosts keep, that
+    /// file would give the whole keys. Fails if it may be the last copy of a key: one that is not `settled`, and that the
+    /// holders have neither got nor deleted.
+    async fn erase_old_batches(&self, settled: &BTreeSet<PublicKey>) -> Result<(), Error> {
+        let earlier = self.job.record.earlier.iter();
+        let files = earlier.map(|earlier| earlier.dir.join(REPAIR_BATCH));
+        for file in files.filter(|file| file.exists()) {
+            let others = Vec::from_iter(&BatchFile::keys_in(&file)? - settled);
+            let view = View::fetch(&self.client(), &others).await?;
+            let done = view.select(|key| key.is_dealt() || key.is_deleted());
+            if let Some(key) = others.iter().find(|key| !done.contains(key)) {
+                return Err(Error::new(format!(
+                    "{} has whole keys, and was kept because the cluster lacks {key}. Import that key, or delete \
+                     the file if the validator is no longer the cluster's",
+                    file.display()
+                )));
             }
+            std::fs::remove_file(&file)
+                .and_then(|()| sync_parent(&file))
+                .with_context(|| format!("delete {}, which has whole keys", file.display()))?;
         }
         Ok(())
     }

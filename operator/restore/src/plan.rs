@@ -681,8 +681,8 @@ impl<'a> Planner<'a> {
         if !actions.is_empty() {
             actions.push(Action::Promote);
         }
-        let is_wanted = job.record.is_resume_wanted;
-        if !is_resume_accepted(progress.is_resumed, job.is_yet_to_repair(), is_wanted) {
+        let by_operator = job.record.operator_has_resumed;
+        if !is_resume_accepted(progress.is_resumed, job.is_yet_to_repair(), by_operator) {
             self.plan.reason_to_wait = self.reason_to_wait();
         }
         if !progress.is_resumed || self.plan.reason_to_wait.is_some() {

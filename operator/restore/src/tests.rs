@@ -557,7 +557,7 @@ fn with_shares_a_returned_hosts_deletions_count_until_the_repair_is_done() {
     });
     let mut job = job();
     job.has_shares = true;
-    job.record.is_resume_wanted = true;
+    job.record.operator_has_resumed = true;
     let outcome = |job: &Job| {
         let plan = plan::plan(job, &facts).unwrap();
         let actions = plan.steps.into_iter().map(|step| step.action);
@@ -842,7 +842,7 @@ fn a_members_resume_gives_no_key_its_shares_beside_a_lost_node() {
     assert!(plan.reason_to_wait.is_some());
     assert!(plan.steps.contains(&Step::on_cluster(Action::Resume)));
 
-    job.record.is_resume_wanted = true;
+    job.record.operator_has_resumed = true;
     assert_eq!(plan::plan(&job, &facts).unwrap().reason_to_wait, None);
 }
 

@@ -56,7 +56,7 @@ leaves_no_batch cluster
 # The cluster is lost with one more host.
 for n in 1 2 3 5; do ssh 10.0.0.$n systemctl disable --now consigner; done
 rm -r machines/10.0.0.2/lib/consigner/*
-mv repair-batch cluster/
+cp repair-batch cluster/
 consigner init restore --dir cluster --to restored
 consigner restore --dir restored --yes
 leaves_no_batch restored
@@ -70,3 +70,12 @@ for n in 1 2 3 5; do ssh 10.0.0.$n systemctl disable --now consigner; done
 consigner init restore --dir restored --to again
 ends 1 "$PUBKEY: 10.0.0.1, 10.0.0.2" consigner restore --dir again --yes --backup backup --passphrase-file password.txt \
     --ignore-disk 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.5
+
+# The disks know it too. An old batch does not outlast the restore for the sake of a deleted key.
+rm -r again
+mv repair-batch restored/
+consigner init restore --dir restored --to again
+ends 1 "Delete the file" consigner restore --dir again --yes
+rm again/repair-batch
+consigner restore --dir again --yes
+leaves_no_batch restored

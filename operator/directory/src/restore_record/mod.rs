@@ -46,7 +46,7 @@ pub struct Record {
     /// With threshold keys: whether the restore or the operator has resumed the cluster. The log cannot tell,
     /// because any member can write a resume.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_resume_wanted: bool,
+    pub operator_has_resumed: bool,
     /// Every member of an earlier cluster that a directory or a source has named.
     pub members: BTreeSet<OldMember>,
     /// The directories before this one, the latest first.
@@ -141,7 +141,7 @@ impl Record {
         };
         record.used_disks.clear();
         record.planned_keys = None;
-        record.is_resume_wanted = false;
+        record.operator_has_resumed = false;
         let deleted_later = std::mem::take(&mut record.deleted_later);
         if is_complete {
             // The state of a completely restored cluster shows what has become of the keys that its restore
@@ -190,7 +190,7 @@ impl Record {
         if !is_under_way {
             return Ok(());
         }
-        Self::update(dir, |record| record.is_resume_wanted = true)
+        Self::update(dir, |record| record.operator_has_resumed = true)
     }
 
     /// Changes the directory's record, and writes it if it differs.
