@@ -136,7 +136,7 @@ impl Console for Terminal {
         self.end_progress();
         match question {
             Question::Unconfirmed(keys) => self.confirm_keys(keys, &format!(
-                "The holders are new, so the log alone says that the {} keys above are the cluster's. \
+                "Too few holders confirm them, so the log alone says that the {} keys above are the cluster's. \
                  If one of them signs elsewhere, run `consigner keys delete` for it first.",
                 keys.len()
             )),

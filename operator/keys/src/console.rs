@@ -67,7 +67,7 @@ pub enum Stage {
 /// A step that needs the operator's consent, because it could give a key two signers.
 #[derive(Debug, Clone, Copy)]
 pub enum Question<'a> {
-    /// A repair would give shares to these keys. The holders are new, so only the log says that they are
+    /// A repair would give shares to these keys. Too few holders confirm them, so only the log says that they are
     /// the cluster's.
     Unconfirmed(&'a [PublicKey]),
     /// An import that repairs some of the cluster's keys would also add the keys in `added`.

@@ -92,6 +92,14 @@ impl Stop {
         next: None,
     };
 
+    /// This import's stop as an order that only tells a new holder to expect a share. The key may not be at hand, so
+    /// it must erase no share, whatever the reports have said and however late it arrives. So it too is dated before
+    /// any other order.
+    #[must_use]
+    pub fn into_announcement(self) -> Self {
+        Self { at_ms: 0, ..self }
+    }
+
     /// The share that this holder is to get.
     pub fn share_of(&self, holder: HolderId) -> Option<ShareId> {
         let ids = self.next.as_ref()?.ids();

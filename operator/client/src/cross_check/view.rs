@@ -275,8 +275,8 @@ impl View {
         }
     }
 
-    /// Tells the holders to expect shares of these keys. If this repair is interrupted, a later one can
-    /// then finish it, although the holders no longer count as new.
+    /// Tells the holders that know nothing of these keys to expect shares. If this repair is interrupted, a later one
+    /// can then finish it, although the holders no longer count as new.
     pub async fn announce(&self, keys: &[PublicKey]) -> Result<(), CallError> {
         match self.client.inner.holders()? {
             Some(holders) => holders.announce(&self.census, keys).await,

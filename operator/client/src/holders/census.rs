@@ -98,9 +98,7 @@ impl Holders<'_> {
                 }
                 for (stop, keys) in missed {
                     for batch in keys.chunks(ORDER_KEYS_MAX) {
-                        holder
-                            .order(&stop_order(stop.clone(), batch, false))
-                            .await?;
+                        holder.order(&stop_order(stop.clone(), batch)).await?;
                     }
                 }
                 Ok(())
@@ -114,27 +112,17 @@ impl Holders<'_> {
         keys: &[PublicKey],
     ) -> Result<(), CallError> {
         for batch in keys.chunks(ORDER_KEYS_MAX) {
-            let stop = census.holders.new_import_stop()?;
-            self.order_all(stop_order(
-                stop,
-                batch,
-                self.cluster.are_old_holders_stopped,
-            ))
-            .await
-            .all()?;
+            let stop = census.holders.new_import_stop()?.into_announcement();
+            self.order_all(stop_order(stop, batch)).await.all()?;
         }
         Ok(())
     }
 }
 
-pub(super) fn stop_order(stop: Stop, keys: &[PublicKey], are_others_stopped: bool) -> Order {
-    let waivers = Waivers {
-        deleted_at_ms: None,
-        are_others_stopped,
-    };
+pub(super) fn stop_order(stop: Stop, keys: &[PublicKey]) -> Order {
     Order::Stop {
         stop,
-        keys: keys.iter().map(|key| (*key, waivers)).collect(),
+        keys: keys.iter().map(|key| (*key, Waivers::default())).collect(),
     }
 }
 

@@ -169,7 +169,7 @@ impl Holders<'_> {
             .chunks(ORDER_KEYS_MAX)
         {
             let before = self.inspect(batch, false).await;
-            let answers = self.order_all(stop_order(new_stop()?, batch, false)).await;
+            let answers = self.order_all(stop_order(new_stop()?, batch)).await;
 
             for (index, key) in batch.iter().enumerate() {
                 let reports = answers.reports(index);

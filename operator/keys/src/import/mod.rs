@@ -181,12 +181,8 @@ async fn import_from(
     ));
     importer.splits_whole_keys = selection.is_split();
     importer.repairable.extend(&selection.to_split);
-    let mut to_announce = selection.to_announce();
     if let Some(file) = batch_file {
-        // To announce a key is to stop it, which erases any share that a holder still has.
-        to_announce = &to_announce & &offered.iter().copied().collect();
-        let at_risk = &to_announce | &request.interrupted;
-        file.keep(&secrets_of(&at_risk, &gathered.candidates))?;
+        file.keep(&secrets_of(&request.interrupted, &gathered.candidates))?;
     }
     let mut opening = KeyOpener::new(
         gathered.candidates,
@@ -219,7 +215,7 @@ async fn import_from(
         // A floor passes by the clock alone, so there is nothing to poll.
         tokio::time::sleep(wait.0).await;
     }
-    prepare_holders(&view, to_announce)
+    prepare_holders(&view, selection.to_announce())
         .await
         .context(NOTHING_SENT)?;
 

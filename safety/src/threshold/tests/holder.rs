@@ -53,6 +53,23 @@ fn a_stop_lies_between_the_last_order_and_the_clock() {
 }
 
 #[test]
+fn only_a_holder_without_any_order_follows_an_announcement() {
+    let announcement = import(NOW_MS + 1, 0..5).into_announcement();
+    let mut stopped = Record::default();
+    stopped
+        .stop(&holder(0), &import(NOW_MS, 0..4), NO_WAIVERS)
+        .unwrap();
+    let deleted = after(holder(0), &Stop::EARLIER_DELETION).record;
+    for record in [with_share(), stopped, deleted] {
+        assert_refused(&record, &announcement, NO_WAIVERS, OrderRefusal::Superseded);
+    }
+
+    let mut new = Record::default();
+    new.stop(&holder(0), &announcement, NO_WAIVERS).unwrap();
+    assert!(new.imported_among().is_some());
+}
+
+#[test]
 fn a_waiver_covers_only_the_deletion_that_it_names() {
     let mut record = after(holder(0), &deletion(NOW_MS)).record;
     let order = import(NOW_MS + 1, 0..4);

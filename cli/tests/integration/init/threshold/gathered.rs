@@ -2,8 +2,11 @@
 
 use super::cluster::{Cluster, IMPORT};
 use crate::init::front::{Call, Front, Handling, error, post, reports_of, stop_again};
+use crate::init::site::assert_says;
 use consigner_client::job::JobResult;
 use consigner_keys::DecryptPool;
+use consigner_keys::keyholder::shares::OrderAnswer;
+use consigner_net::Response;
 use consigner_node::config::keyholder::Measurements;
 use consigner_operator_cluster::beacons::Justification;
 use consigner_operator_keys::gather::{BatchFile, Gathered, Gatherer};
@@ -87,13 +90,13 @@ fn refuse(front: &Front, is_refused: fn(&Call) -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn a_repair_without_keystores_loses_no_key_to_a_late_stop_or_an_announcement() {
+async fn a_repair_loses_no_key_to_a_late_stop_or_an_announcement() {
     let mut cluster = Cluster::init(4, "--threshold");
     let front = Front::form(&mut cluster).await;
     cluster.site.ends(0, IMPORT);
 
     a_late_stop_is_void_after_the_repeated_repair(&cluster, &front).await;
-    announced_keys_are_kept_in_the_batch_file(&mut cluster, &front).await;
+    no_share_is_erased_for_a_key_that_is_not_at_hand(&mut cluster, &front).await;
     cluster.assert_all_sign(2, &cluster.chain.randao(1)).await;
 }
 
@@ -116,18 +119,58 @@ async fn a_late_stop_is_void_after_the_repeated_repair(cluster: &Cluster, front:
     assert_eq!(gather(cluster).secrets.len(), 3);
 }
 
-async fn announced_keys_are_kept_in_the_batch_file(cluster: &mut Cluster, front: &Front) {
+/// The first host denies its shares, so that the keys look as if their holders were new. The keystores have only one.
+async fn no_share_is_erased_for_a_key_that_is_not_at_hand(cluster: &mut Cluster, front: &Front) {
+    let [offered, missing, _] = cluster.keys();
     let gathered = gather(cluster);
-    for node in ["node2", "node3", "node4"] {
-        cluster.renew_holder(node).await;
+    cluster.renew_holder("node2").await;
+    let announcement = reports_of(&cluster.site, missing)
+        .await
+        .remove(0)
+        .record
+        .last_stop;
+    let second = cluster.site.client("admin", &cluster.site.host(2));
+    for key in cluster.keys() {
+        post(
+            &second,
+            path::HOLDER,
+            &stop_again(key, announcement.clone().unwrap()),
+        )
+        .await;
     }
+    front.meddle(|_| Handling::Forward(Box::new(|answer| Some(without_shares(answer)))));
 
-    // With three new holders, the first stop is the announcement.
-    refuse(front, |call| call.body["stop"].is_object());
-    assert!(!repair(cluster, gathered, Flag::OldHoldersStopped).await);
+    let site = &cluster.site;
+    site.shell("rm keys/*");
+    site.write_keys(&cluster.secrets[..1]);
+    let repair_line =
+        "keys repair --dir cluster --web3signer-config keys --old-holders-stopped --yes";
+    let said = site.command(repair_line).output().unwrap();
+    assert_says(
+        &String::from_utf8_lossy(&said.stderr),
+        &["Too few holders confirm them"],
+    );
+    assert_says(
+        &String::from_utf8_lossy(&said.stdout),
+        &[&offered.to_string()],
+    );
     front.stop_meddling();
 
-    let gathered = gather(cluster);
-    assert_eq!(gathered.secrets.len(), 3);
+    let reports = reports_of(site, missing).await;
+    assert!(
+        reports[2..]
+            .iter()
+            .all(|report| report.record.share.is_some())
+    );
     assert!(repair(cluster, gathered, Flag::OldHoldersStopped).await);
+}
+
+fn without_shares(mut answer: Response) -> Response {
+    if let Ok(mut order) = serde_json::from_slice::<OrderAnswer>(&answer.body) {
+        for report in order.keys.iter_mut().flatten() {
+            (report.record.share, report.record.accepted_as) = (None, None);
+        }
+        answer.body = serde_json::to_vec(&order).unwrap().into();
+    }
+    answer
 }
