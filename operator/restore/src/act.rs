@@ -26,6 +26,7 @@ use consigner_safety::restore::is_resume_accepted;
 use consigner_safety::threshold::view::KeyView;
 use consigner_storage::backup::Predecessors;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 /// How long to wait before the resume for the new nodes to notice that an old node has stopped calling them.
@@ -347,8 +348,12 @@ impl<S: Site> Restorer<'_, S> {
         tools
             .repair(&job.goal, import::Scope::Restored(keys))
             .await?;
-        let erased = self.erase_old_batches(&settled).await;
-        self.left.extend(erased.err().map(Problem::Failed));
+        for earlier in &job.record.earlier {
+            let erased = self
+                .erase_old_batch(&earlier.dir.join(REPAIR_BATCH), &settled)
+                .await;
+            self.left.extend(erased.err().map(Problem::Failed));
+        }
 
         // Resume again, because the first resume may have missed a holder, and a resume's floor lasts longer
         // than a repair's.
@@ -357,28 +362,33 @@ impl<S: Site> Restorer<'_, S> {
         Ok(())
     }
 
-    /// Deletes an interrupted repair's batch from the old directories. With its key, which the old hosts keep, that
-    /// file would give the whole keys. Fails if it may be the last copy of a key: one that is not `settled`, and that the
+    /// Deletes an interrupted repair's batch from an old directory. With its key, which the old hosts keep, that file
+    /// would give the whole keys. Fails if it may be the last copy of a key: one that is not `settled`, and that the
     /// holders have neither got nor deleted.
-    async fn erase_old_batches(&self, settled: &BTreeSet<PublicKey>) -> Result<(), Error> {
-        let earlier = self.job.record.earlier.iter();
-        let files = earlier.map(|earlier| earlier.dir.join(REPAIR_BATCH));
-        for file in files.filter(|file| file.exists()) {
-            let others = Vec::from_iter(&BatchFile::keys_in(&file)? - settled);
-            let view = View::fetch(&self.client(), &others).await?;
-            let done = view.select(|key| key.is_dealt() || key.is_deleted());
-            if let Some(key) = others.iter().find(|key| !done.contains(key)) {
-                return Err(Error::new(format!(
-                    "{} has whole keys, and was kept because the cluster lacks {key}. Import that key, or delete \
-                     the file if the validator is no longer the cluster's",
-                    file.display()
-                )));
-            }
-            std::fs::remove_file(&file)
-                .and_then(|()| sync_parent(&file))
-                .with_context(|| format!("delete {}, which has whole keys", file.display()))?;
+    async fn erase_old_batch(
+        &self,
+        file: &Path,
+        settled: &BTreeSet<PublicKey>,
+    ) -> Result<(), Error> {
+        if !file.exists() {
+            return Ok(());
         }
-        Ok(())
+        let others: Vec<_> = BatchFile::keys_in(file)?
+            .difference(settled)
+            .copied()
+            .collect();
+        let view = View::fetch(&self.client(), &others).await?;
+        let done = view.select(|key| key.is_dealt() || key.is_deleted());
+        if let Some(key) = others.iter().find(|key| !done.contains(key)) {
+            return Err(Error::new(format!(
+                "{} has whole keys, and was kept because the cluster lacks {key}. Import that key, or delete \
+                 the file if the validator is no longer the cluster's",
+                file.display()
+            )));
+        }
+        std::fs::remove_file(file)
+            .and_then(|()| sync_parent(file))
+            .with_context(|| format!("delete {}, which has whole keys", file.display()))
     }
 
     /// A client that calls only the first node's endpoint, so that it reaches no old cluster.
