@@ -134,11 +134,15 @@ pub(crate) fn describe(resumption: &Resumption) -> String {
             ..
         } => match outcome {
             Outcome::NotStalled => format!("the log's floors are unchanged: {NOT_STALLED}"),
-            Outcome::Lowered(limit) => format!(
-                "the cluster signs from epoch {} on at the latest. The holders have no floor that lasts \
-                 as long, so keys may sign before that",
-                limit.epoch
-            ),
+            Outcome::Lowered(limit) => {
+                let mut lines = vec![format!(
+                    "the cluster signs from epoch {} on at the latest. The holders have no floor that lasts \
+                     as long, so keys may sign before that",
+                    limit.epoch
+                )];
+                lines.extend(describe_holds(&limit.holds));
+                lines.join("\n")
+            }
             Outcome::Resumed(resumed) => describe_floors(resumed, *is_stalled, *has_holders),
         },
     }

@@ -49,7 +49,7 @@ impl Resumption {
             Self::Floors { doubts, .. } if !doubts.is_empty() => false,
             Self::Holds(resumed)
             | Self::Floors {
-                outcome: Outcome::Resumed(resumed),
+                outcome: Outcome::Resumed(resumed) | Outcome::Lowered(resumed),
                 ..
             } => resumed.holds.blocked == 0,
             Self::Nothing | Self::Floors { .. } => true,
