@@ -205,6 +205,26 @@ async fn only_a_take_over_from_a_signer_in_use_waives_the_floor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_first_epoch_that_an_import_names_follows_an_earlier_history_too() {
+    let floor = floor(Some(clock(60)), None);
+    let (_node, router) = with(floor.clone()).await;
+    let one = [interop_secret(0)];
+    let past = history(mainnet().1, &[one[0].public_key()], 7, EPOCH, EPOCH + 3);
+    let answer = post_keys("/admin/v1/history/import", &past)
+        .through(&router)
+        .await;
+    assert_eq!(answer.status, 200, "{}", answer.body);
+
+    let line = &import(&router, &one, None).await[0];
+    assert!(
+        line["message"]
+            .to_string()
+            .contains(&signs_from(&floor, EPOCH + 4)),
+        "{line}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_chain_that_has_not_begun_needs_no_floor_and_one_without_a_clock_gets_none() {
     let one = [interop_secret(0)];
     let to_come = clock(-1_000 - 384 * i64::try_from(EPOCH).unwrap());

@@ -139,6 +139,10 @@ impl KeyFloor {
             let outlook = Outlook {
                 floors: [floor, cluster_floor],
                 history: new.history.as_ref(),
+                recorded_target: cluster.read(|state| {
+                    let vote = state.validator(&public_key)?.history.attestation;
+                    vote.map(|vote| vote.max_target)
+                }),
                 came_with_history,
                 is_awaiting_floor,
                 needs_justified,

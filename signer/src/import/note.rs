@@ -60,6 +60,8 @@ pub(super) struct Outlook<'a> {
     /// The key's own floor, and the cluster's.
     pub(super) floors: [Option<Floor>; 2],
     pub(super) history: Option<&'a HistoryImport>,
+    /// The target of the last vote that the cluster has on record already.
+    pub(super) recorded_target: Option<Epoch>,
     pub(super) came_with_history: bool,
     pub(super) is_awaiting_floor: bool,
     pub(super) needs_justified: bool,
@@ -126,6 +128,9 @@ impl Outlook<'_> {
     fn last_target(&self) -> Option<Epoch> {
         let vote = self.history.and_then(|history| history.attestation);
         let floors = self.floors.iter().flatten().map(|floor| floor.target);
-        floors.chain(vote.map(|vote| vote.max_target_epoch)).max()
+        let votes = vote
+            .map(|vote| vote.max_target_epoch)
+            .max(self.recorded_target);
+        floors.chain(votes).max()
     }
 }
