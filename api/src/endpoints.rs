@@ -4,8 +4,8 @@ use crate::admin::cluster::{accept_restart, init, join_tokens, members, status};
 use crate::admin::policy::{apply, check, show, tokens};
 use crate::admin::{
     archive, audit_anchors, backup, data_keys, history_explain, history_export, history_import,
-    history_recorded, holder, keyholder, keys, keys_idle, keys_list, reload, resume, rewrap,
-    watermarks,
+    history_recorded, holder, keyholder, keys, keys_idle, keys_list, keys_tags, reload, resume,
+    rewrap, watermarks,
 };
 use crate::admission::authorize::Requirement;
 use crate::admission::middleware::Deadline;
@@ -68,6 +68,12 @@ pub(crate) fn all() -> Vec<Endpoint> {
         .into_iter()
         .flatten()
         .collect()
+}
+
+/// The path of every endpoint, for tests that must leave none out.
+#[doc(hidden)]
+pub fn endpoint_paths() -> impl Iterator<Item = &'static str> {
+    all().into_iter().map(|endpoint| endpoint.path)
 }
 
 pub(crate) fn validator_clients() -> Vec<Endpoint> {
@@ -355,6 +361,9 @@ fn content_administration() -> Vec<Endpoint> {
         ),
         admin(path::KEYS, KeysList, SHORT, get(keys_list::list)),
         admin(path::KEYS_IDLE, KeysList, SHORT, get(keys_idle::get)),
+        admin(path::KEYS_TAGS, KeysList, SHORT, get(keys_tags::list)),
+        // Needs `PolicyWrite`: it changes who may use the keys.
+        admin(path::KEYS_TAGS, PolicyWrite, KEYS, post(keys_tags::change)),
         admin(path::KEYS_IMPORT, KeysImport, KEYS, post(keys::import)),
         admin(
             path::KEYS_DELETE,

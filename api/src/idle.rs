@@ -3,11 +3,12 @@
 
 use crate::app::App;
 use crate::cached::Cached;
+use crate::tag_counts;
 use consigner_base::time::{format_ms, now_ms};
 use consigner_rules::slashing::{AttestationMark, FloorCause};
 use consigner_rules::{Epoch, Network, PublicKey, State};
 use consigner_signer::KeyView;
-use consigner_wire::{IdleReason, IdleReport, IdleValidator, Validators};
+use consigner_wire::{IdleReason, IdleReport, IdleValidator, TagCount, Validators};
 use metrics::{describe_gauge, gauge};
 use std::time::Instant;
 
@@ -56,6 +57,19 @@ impl IdleWindow {
             epochs,
             is_chain_new: by_clock.is_some_and(|epoch| epoch <= epochs),
         }
+    }
+
+    /// Whether the cluster has lately signed an attestation of a validator with this record.
+    fn is_attesting(self, mark: Option<AttestationMark>) -> bool {
+        self.idle_reason(mark).is_none() && mark.is_some_and(|mark| mark.newest.is_some())
+    }
+
+    fn count_tags(self, state: &State, keys: &KeyView) -> Vec<TagCount> {
+        let marks = attestation_marks(state, Some(keys));
+        tag_counts::count(
+            state,
+            marks.map(|(key, mark)| (key, self.is_attesting(mark))),
+        )
     }
 
     /// Why a validator with this attestation record is idle; `None` if it is not.
@@ -149,6 +163,9 @@ pub(crate) fn summary(
     let mut counts = Validators {
         total: marks.len() as u64,
         idle_epochs: IDLE_EPOCHS,
+        tags: app
+            .cluster
+            .read(|state| window.count_tags(state, app.signer.keys())),
         ..Validators::default()
     };
 
@@ -156,7 +173,7 @@ pub(crate) fn summary(
     let mut others = Vec::new();
     for (pubkey, mark) in &marks {
         let (count, list) = match window.idle_reason(*mark) {
-            None if mark.is_some_and(|mark| mark.newest.is_some()) => (&mut counts.attesting, None),
+            None if window.is_attesting(*mark) => (&mut counts.attesting, None),
             None => (&mut counts.unused, None),
             Some(IdleReason::Stopped) => (&mut counts.stopped, Some(&mut stopped)),
             Some(IdleReason::Ahead) => (&mut counts.ahead, Some(&mut stopped)),
@@ -204,10 +221,12 @@ pub(crate) fn report(
 
     let mut data = Vec::new();
     let mut waiting = Vec::new();
+    let mut keys = 0;
     for pubkey in &visible {
         let Ok(position) = marks.binary_search_by_key(pubkey, |(pubkey, _)| *pubkey) else {
             continue;
         };
+        keys += 1;
         let mark = marks[position].1;
         let entry_with = |reason| idle_entry(clock, *pubkey, mark, reason);
         match window.idle_reason(mark) {
@@ -224,7 +243,7 @@ pub(crate) fn report(
         epoch: window.present,
         has_clock: clock.is_some(),
         idle_epochs: epochs,
-        keys: visible.len(),
+        keys,
         data,
         waiting,
     }
@@ -243,12 +262,15 @@ impl IdleGauges {
 
     fn measure(app: &App) -> String {
         let clock = app.signer.clock();
-        let (count, listed_keys) = app.cluster.read(|state| {
-            count_idle(
-                IdleWindow::new(state, clock, IDLE_EPOCHS),
-                attestation_marks(state, Some(app.signer.keys())),
+        let keys = app.signer.keys();
+        let (window, (count, listed_keys)) = app.cluster.read(|state| {
+            let window = IdleWindow::new(state, clock, IDLE_EPOCHS);
+            (
+                window,
+                count_idle(window, attestation_marks(state, Some(keys))),
             )
         });
+        let by_tag = tag_counts::series(&app.cluster.read(|state| window.count_tags(state, keys)));
 
         describe_gauge!(
             IDLE_COUNT,
@@ -264,9 +286,9 @@ impl IdleGauges {
             .map(|pubkey| format!("{IDLE_NAMED}{{pubkey=\"{pubkey}\"}} 1\n"))
             .collect();
         if listed_keys.is_empty() {
-            series
+            by_tag
         } else {
-            header + &series
+            by_tag + &header + &series
         }
     }
 }

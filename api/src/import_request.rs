@@ -8,12 +8,13 @@ use crate::admission::{Admin, Audited};
 use crate::audit::{Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::history::merge;
+use crate::import_admission::{Admitted, admit, needing_proof};
 use consigner_rules::PublicKey;
 use consigner_rules::policy::{self, AdminVerb};
 use consigner_signer::waits::wait_until_applied;
 use consigner_signer::{Import, ImportResult, ImportSecret, ImportStatus, Objections, Protection};
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio_util::sync::CancellationToken;
 
 /// One key of a request.
@@ -34,6 +35,16 @@ impl Item {
             Self::Unreadable(key, _) | Self::NotOpened(key, _) => *key,
         }
     }
+}
+
+fn keys_without_secret(items: &[Item]) -> BTreeSet<PublicKey> {
+    let (with, without): (Vec<_>, Vec<_>) = items
+        .iter()
+        .partition(|item| matches!(item, Item::Secret(..)));
+    let keys = |items: Vec<&Item>| -> BTreeSet<_> {
+        items.into_iter().filter_map(Item::public_key).collect()
+    };
+    &keys(without) - &keys(with)
 }
 
 /// What happened to one key. Only the admin API shows `pubkey`.
@@ -117,6 +128,8 @@ pub(crate) fn check_call_worked(results: &[KeyResult]) -> Result<(), ApiError> {
 pub(crate) struct ImportRequest {
     pub(crate) admin: Admin,
     import: Import,
+    /// The tag that the caller has named.
+    tag: Option<String>,
     /// Where the keys come from, for the audit log.
     source: &'static str,
     /// Once this is cancelled, no further key is proposed.
@@ -127,14 +140,19 @@ impl ImportRequest {
     pub(crate) async fn begin(
         admin: Admin,
         protection: Protection,
+        tag: Option<String>,
         source: &'static str,
     ) -> Result<Self, ApiError> {
         admin.recheck_authorization().await?;
+        if let Some(tag) = &tag {
+            admin.app.signer.check_tag(tag).await?;
+        }
 
         let import = admin.app.signer.begin_import(protection).await?;
         Ok(Self {
             admin,
             import,
+            tag,
             source,
             abandoned: CancellationToken::new(),
         })
@@ -142,27 +160,14 @@ impl ImportRequest {
 
     /// The keys that [`Self::import`] would refuse, each with the reason.
     pub(crate) fn objections(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
-        let (_, mut objections) = self.check_mergeable(keys)?;
+        let (_, mut objections) = self.check_mergeable(keys);
         let screening = self.import.screen();
         objections.extend(
             keys.iter()
                 .filter_map(|key| Some((*key, screening.check(key).err()?.to_string()))),
         );
-        objections.extend(self.denied_keys(keys)?);
+        objections.extend(admit(&self.admin, self.tag.as_deref(), keys)?.denied);
         Ok(objections)
-    }
-
-    /// The keys that the caller may not import.
-    fn denied_keys(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
-        let access = self.admin.key_access()?;
-        let allowed: BTreeSet<_> = access.filter_allowed(keys.to_vec()).into_iter().collect();
-
-        let denied = keys.iter().filter(|key| !allowed.contains(key));
-        Ok(self.admin.app.cluster.read(|state| {
-            denied
-                .map(|key| (*key, access.denial_reason(state, key)))
-                .collect()
-        }))
     }
 
     /// Returns the keys whose newer history may be merged, and the keys for which merging is
@@ -171,19 +176,15 @@ impl ImportRequest {
     /// Permission to import a key includes permission to import its history. But a history could
     /// stop a key that the cluster already has from signing, so that case requires
     /// `admin.history-import`.
-    fn check_mergeable(
-        &self,
-        keys: &[PublicKey],
-    ) -> Result<(Vec<PublicKey>, Objections), ApiError> {
+    fn check_mergeable(&self, keys: &[PublicKey]) -> (Vec<PublicKey>, Objections) {
         let admin = &self.admin;
         let (with_newer_history, mut not_merged) = self.import.newer_histories(keys);
 
-        let (existing_keys, new_keys): (Vec<_>, Vec<_>) = admin.app.cluster.read(|state| {
+        let (existing_keys, mut permitted): (Vec<_>, Vec<_>) = admin.app.cluster.read(|state| {
             with_newer_history
                 .into_iter()
                 .partition(|key| state.signs_with(key))
         });
-        let mut permitted = admin.key_access()?.filter_allowed(new_keys);
         let history_import = KeyAccess::new(
             admin.authorizer(),
             policy::Operation::Admin(AdminVerb::HistoryImport),
@@ -199,7 +200,7 @@ impl ImportRequest {
                 .map(|key| (key, reason.to_owned())),
         );
 
-        Ok((permitted, not_merged))
+        (permitted, not_merged)
     }
 
     /// Imports the keys that have no objection, and returns one result per item, in order. The
@@ -221,9 +222,18 @@ impl ImportRequest {
             .record_all_begun(existing.map(|key| begun.with_key(Some(key))))
             .await?;
 
-        let keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
-        let not_merged = self.merge_histories(&keys).await?;
-        let denied = self.denied_keys(&keys)?;
+        let mut keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
+        let Admitted { tags, denied } = admit(&self.admin, self.tag.as_deref(), &keys)?;
+        // Even the reason why a history is not merged would tell something of a foreign key's records.
+        keys.retain(|key| !denied.contains_key(key));
+        let unproven = needing_proof(&self.admin, keys_without_secret(&items))?;
+        keys.retain(|key| !unproven.contains(key));
+        let mut not_merged = self.merge_histories(&keys).await?;
+        let with_history = unproven
+            .into_iter()
+            .filter(|key| self.import.history(key).is_some());
+        not_merged
+            .extend(with_history.map(|key| (key, "send it again with the keystore".to_owned())));
         let screening = self.import.screen();
 
         let mut candidates = Vec::new();
@@ -257,7 +267,7 @@ impl ImportRequest {
                 (Item::Secret(public_key, secret), None) => {
                     match screening.admit(public_key, secret) {
                         Ok(candidate) => {
-                            candidates.push(candidate);
+                            candidates.push(candidate.with_tag(tags.get(&public_key).cloned()));
                             None
                         }
                         Err(objection) => Some(KeyResult::error(key, objection.to_string())),
@@ -294,7 +304,7 @@ impl ImportRequest {
             .into_iter()
             .map(|result| result.or_else(|| imported.next()).unwrap_or_else(missing));
 
-        self.audit_results(results.collect()).await
+        self.audit_results(results.collect(), &tags).await
     }
 
     /// Reports and records every item as failed, importing none.
@@ -311,7 +321,7 @@ impl ImportRequest {
                 KeyResult::error(Some(key), error.to_string())
             }
         };
-        self.audit_results(items.into_iter().map(result).collect())
+        self.audit_results(items.into_iter().map(result).collect(), &BTreeMap::new())
             .await
     }
 
@@ -320,7 +330,7 @@ impl ImportRequest {
     /// whose history was not merged.
     async fn merge_histories(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
         let admin = &self.admin;
-        let (permitted, mut not_merged) = self.check_mergeable(keys)?;
+        let (permitted, mut not_merged) = self.check_mergeable(keys);
         if permitted.is_empty() {
             return Ok(not_merged);
         }
@@ -376,23 +386,34 @@ impl ImportRequest {
     }
 
     /// Records the outcome of each key in the audit.
-    async fn audit_results(&self, results: Vec<KeyResult>) -> Result<Vec<KeyResult>, ApiError> {
-        let events = results.iter().map(|result| {
-            let (outcome, reason) = match result.status {
-                Status::Imported => (Outcome::Done, "imported"),
-                Status::Duplicate => (Outcome::Unchanged, "held already"),
-                Status::Error => (
-                    Outcome::Failed,
-                    result.message.as_deref().unwrap_or_default(),
-                ),
-            };
-            let event = self.admin.event(Operation::KeyImport, outcome, reason);
-            Event {
-                key: result.pubkey.as_ref(),
-                log_index: result.log_index,
-                ..event
+    async fn audit_results(
+        &self,
+        results: Vec<KeyResult>,
+        tags: &BTreeMap<PublicKey, String>,
+    ) -> Result<Vec<KeyResult>, ApiError> {
+        let describe = |result: &KeyResult| {
+            let tag = result.pubkey.and_then(|key| tags.get(&key));
+            match (result.status, tag) {
+                (Status::Imported, Some(tag)) => {
+                    (Outcome::Done, format!("imported with tag {tag}"))
+                }
+                (Status::Imported, None) => (Outcome::Done, "imported".to_owned()),
+                (Status::Duplicate, _) => (Outcome::Unchanged, "held already".to_owned()),
+                (Status::Error, _) => (Outcome::Failed, result.message.clone().unwrap_or_default()),
             }
-        });
+        };
+        let outcomes: Vec<_> = results.iter().map(describe).collect();
+        let events = results
+            .iter()
+            .zip(&outcomes)
+            .map(|(result, (outcome, reason))| {
+                let event = self.admin.event(Operation::KeyImport, *outcome, reason);
+                Event {
+                    key: result.pubkey.as_ref(),
+                    log_index: result.log_index,
+                    ..event
+                }
+            });
 
         self.admin.app.audit.record_outcomes(events).await?;
         Ok(results)

@@ -6,7 +6,7 @@ use crate::audit::{Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::{run_blocking, run_to_completion};
-use crate::{pubkeys, query};
+use crate::{metrics, pubkeys, query};
 use axum::extract::Request;
 use consigner_rules::command::{KeyDeletion, Rejection};
 use consigner_rules::{HistoryImport, PublicKey};
@@ -60,7 +60,7 @@ pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<De
     admin.take_key_call_permit().await?;
     let query = request.uri().query().unwrap_or_default();
     let are_holders_stopped = query::contains(query, HOLDERS_STOPPED);
-    let mut items = pubkeys::read(
+    let items = pubkeys::read(
         &admin
             .read_list(request, BodyLimits::PUBLIC_KEYS, List::PublicKeys)
             .await?,
@@ -68,7 +68,6 @@ pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<De
     let mut keys: Vec<PublicKey> = items.iter().flatten().copied().collect();
 
     admin.recheck_authorization().await?;
-    admin.key_access()?.require_keys(&keys)?;
 
     let app = &admin.app;
     let is_holder = app.signer.holder_admins().is_some();
@@ -85,33 +84,55 @@ pub(crate) async fn delete(mut admin: Admin, request: Request) -> Result<Json<De
     } else {
         BTreeSet::new()
     };
-    app.cluster.read(|state| {
+    let access = admin.key_access()?;
+    let foreign = access.denied(&keys);
+
+    // The keys that get their status without a command, and without a history.
+    let settled: BTreeMap<PublicKey, Status> = app.cluster.read(|state| {
         let obstacle = |key: &PublicKey| {
+            // After `not_found`, the caller would start the key elsewhere, and without its history.
+            if foreign.contains(key) && state.has_had(key) {
+                return Some(access.denial_reason(state, key));
+            }
             // Holders may have shares of a key that the log lacks, so only a whole key is safe.
             let may_have_shares = state.holds_shared(key)
                 || with_share.contains(key)
                 || (is_holder && !state.holds(key));
-            if may_have_shares && !are_holders_stopped {
-                return Some(STOPS_NO_HOLDER);
+            if may_have_shares && (!are_holders_stopped || foreign.contains(key)) {
+                return Some(STOPS_NO_HOLDER.to_owned());
             }
             // The log records a deletion only for a key that it holds.
-            (may_import_more && !state.holds(key) && state.deletions(key) == 0)
-                .then_some(STOPS_NO_SOURCE)
+            (may_import_more && !state.has_had(key)).then(|| STOPS_NO_SOURCE.to_owned())
         };
-        keys.retain(|key| obstacle(key).is_none());
-        for item in &mut items {
-            if let Some(reason) = item.as_ref().ok().and_then(obstacle) {
-                *item = Err(reason.to_owned());
-            }
-        }
+        let settle = |key: &PublicKey| match obstacle(key) {
+            Some(message) => Some((*key, Status::Error { message })),
+            None => foreign.contains(key).then_some((*key, Status::NotFound)),
+        };
+        keys.iter().filter_map(settle).collect()
     });
+    let denial = foreign.iter().find_map(|key| match &settled[key] {
+        Status::Error { message } => Some(message),
+        Status::Deleted | Status::NotActive | Status::NotFound => None,
+    });
+    if let Some(reason) = denial {
+        access.audit_denial(reason);
+    }
+    keys.retain(|key| !settled.contains_key(key));
+
+    // Counted before the deletion, because one that fails may have stopped the keys too.
+    if admin.is_key_manager() {
+        let held: BTreeSet<_> = app
+            .cluster
+            .read(|state| keys.iter().filter(|key| state.holds(key)).collect());
+        metrics::count_keymanager_deletions(held.len());
+    }
 
     let mut deletion = run_to_completion(async move { delete_all(&admin, keys).await }).await?;
     let mut statuses = deletion.data.into_iter();
     deletion.data = items
         .into_iter()
         .filter_map(|item| match item {
-            Ok(_) => statuses.next(),
+            Ok(key) => settled.get(&key).cloned().or_else(|| statuses.next()),
             Err(message) => Some(Status::Error { message }),
         })
         .collect();

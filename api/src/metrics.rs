@@ -27,6 +27,7 @@ const SHED: &str = "consigner_requests_shed_total";
 const LIMITED: &str = "consigner_requests_limited_total";
 const AUDITED: &str = "consigner_audit_events_total";
 const AUDIT_NOT_KEPT: &str = "consigner_audit_not_kept_total";
+const KEYMANAGER_DELETIONS: &str = "consigner_keymanager_deletions_total";
 pub(crate) const READY: &str = "consigner_ready";
 
 /// Every `outcome` of a sign request.
@@ -130,6 +131,10 @@ pub fn describe() {
          outcome"
     );
     describe_counter!(
+        KEYMANAGER_DELETIONS,
+        "Keys that this node has begun to delete for a caller of the key manager API"
+    );
+    describe_counter!(
         AUDIT_NOT_KEPT,
         "Audit records of changes that could not be confirmed as written to disk"
     );
@@ -164,6 +169,7 @@ fn start_at_zero() {
         PREVENTED,
         UNKNOWN_FORK,
         AUDIT_NOT_KEPT,
+        KEYMANAGER_DELETIONS,
     ] {
         counter!(name).increment(0);
     }
@@ -179,6 +185,10 @@ fn start_at_zero() {
 /// This node has handed out a backup.
 pub(crate) fn record_backup(taken_at_ms: u64) {
     gauge!("consigner_last_backup_seconds").set((taken_at_ms / 1000) as f64);
+}
+
+pub(crate) fn count_keymanager_deletions(keys: usize) {
+    counter!(KEYMANAGER_DELETIONS).increment(keys as u64);
 }
 
 /// An event was audited.

@@ -35,6 +35,7 @@ pub mod restore;
 pub mod run;
 mod sidecar_metrics;
 mod stand_in;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod version;

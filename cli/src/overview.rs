@@ -2,7 +2,7 @@
 
 use crate::output::{self, cell};
 use consigner_base::time::format_ms;
-use consigner_wire::{Counts, Finding, IdleValidator, Overview, Refusal, Section};
+use consigner_wire::{Counts, Finding, IdleValidator, Overview, Refusal, Section, TagCount};
 
 /// The most rows shown per list; the status page and `--json` show more.
 const ROWS_MAX: usize = 3;
@@ -33,6 +33,19 @@ pub fn render_verdict(overview: &Overview) -> String {
     }
 
     join_escaped(&lines)
+}
+
+/// The signing and the silent keys of each tag; `None` if the policy has no tag.
+pub fn render_tags(overview: &Overview) -> Option<String> {
+    let row = |count: &TagCount| {
+        vec![
+            count.label().to_owned(),
+            count.signing.to_string(),
+            count.silent.to_string(),
+        ]
+    };
+    let rows: Vec<_> = overview.validators.tags.iter().map(row).collect();
+    (!rows.is_empty()).then(|| output::escaped_table(&["TAG", "SIGNING", "SILENT"], rows))
 }
 
 /// Renders the activity of the last hour, and the sections that follow it on the status page.
@@ -69,6 +82,8 @@ pub fn render_facts(overview: &Overview) -> String {
         validators.unused
     ));
     lines.extend(validators.idle.iter().take(ROWS_MAX).map(idle_line));
+    let tags = render_tags(overview).unwrap_or_default();
+    lines.extend(tags.lines().map(str::to_owned));
 
     lines.extend([
         section_line("keys", &overview.keys),

@@ -48,6 +48,16 @@ groups:
             node names the client and the key. If this was not planned, revoke the client's access at once with `consigner policy apply
             --withdraw NAME`, and check who else may sign exits (docs/reference/access.md#policy).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerexitordepositsigned
+      - alert: ConsignerKeysDeletedByTool
+        expr: increase(consigner_keymanager_deletions_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A tool has deleted keys through {{ $labels.instance }}"
+          description: >-
+            A caller of the key manager API has deleted validator keys, which no longer sign here. `consigner audit show` on that node
+            names the caller and the keys. If this was not planned, withdraw the tool's role with `consigner policy apply --withdraw NAME`,
+            and import the keys again (docs/runbooks/keys.md#keys-that-were-deleted).
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeysdeletedbytool
       - record: consigner:cluster_last_backup_seconds
         # A node forgets its last backup when it restarts.
         expr: |

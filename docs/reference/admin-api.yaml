@@ -425,10 +425,33 @@ paths:
       parameters:
         - {name: epochs, in: query, schema: {type: integer}, description: "For this many epochs; 3 by default."}
         - {name: seconds, in: query, schema: {type: integer}, description: Instead of epochs.}
+        - {name: tag, in: query, schema: {type: string}, description: Only the validators of this tag.}
       responses:
         "200":
           description: Done.
           content: {application/json: {schema: {$ref: "#/components/schemas/IdleReport"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /admin/v1/keys/tags:
+    get:
+      summary: The held and the deleted keys of a tag.
+      x-permission: [admin.keys-list]
+      parameters:
+        - {name: tag, in: query, required: true, schema: {type: string}, description: Empty for the keys that belong to no tag.}
+      responses:
+        "200":
+          description: Done.
+          content: {application/json: {schema: {type: object, required: [data], properties: {data: {type: array, items: {$ref: "#/components/schemas/PublicKey"}}}}}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      summary: Set or remove the tag of keys. Needs rules version 8.
+      x-permission: [admin.policy-write]
+      requestBody:
+        content: {application/json: {schema: {$ref: "#/components/schemas/TagKeys"}}}
+      responses:
+        "200":
+          description: "No node goes by the former tags. Each status is `tagged`, `unchanged` or `not_found`."
+          content: {application/json: {schema: {type: object, required: [data], properties: {data: {type: array, items: {$ref: "#/components/schemas/KeyStatus"}}}}}}
         default: {$ref: "#/components/responses/Error"}
 
   /admin/v1/keys/import:
@@ -1194,6 +1217,7 @@ components:
           type: [integer, "null"]
           description: "The highest epoch that any beacon node of these keys has justified: the source of their floor, if they get one."
         allow_lower_source: {type: boolean, description: Accept a justified epoch below the source of an attestation that the cluster has signed.}
+        tag: {type: string, description: "The tag that the keys get. A key that the cluster holds with another tag, or with none, is refused."}
         check:
           type: array
           items: {$ref: "#/components/schemas/PublicKey"}
@@ -1270,6 +1294,7 @@ components:
           description: >-
             Set while doppelganger protection holds it. A key that is `seen` was live with another signer, and one that is `blocked` is held
             together with such a key.
+        tag: {type: string, description: "Its own tag. The policy's lists may add it to others."}
 
     KeyStatus:
       description: What happened to one key of an import or a deletion.
@@ -1849,6 +1874,23 @@ components:
         slot: {$ref: "#/components/schemas/Number", description: The limit for blocks.}
         dry_run: {type: boolean, description: Only report what would change.}
 
+    TagCount:
+      description: The keys of one tag, by their last attestation.
+      type: object
+      required: [signing, silent]
+      properties:
+        tag: {type: [string, "null"], description: Null for the keys that belong to no tag of the policy.}
+        signing: {type: integer, description: "Those that attested here within `idle_epochs`."}
+        silent: {type: integer, description: All others.}
+
+    TagKeys:
+      description: Sets the tag of keys that the cluster holds or has deleted.
+      type: object
+      required: [tag, pubkeys]
+      properties:
+        tag: {type: string, description: "A tag of the policy, or empty to remove their tags."}
+        pubkeys: {type: array, items: {$ref: "#/components/schemas/PublicKey"}, description: Answered in this order.}
+
     TimeStatus:
       description: The ceiling and the gap rule on one node.
       type: object
@@ -1965,6 +2007,10 @@ components:
           type: array
           items: {$ref: "#/components/schemas/IdleValidator"}
           description: "The first few idle ones that the caller may list, those that stopped first."
+        tags:
+          type: array
+          items: {$ref: "#/components/schemas/TagCount"}
+          description: "The tags that the caller's `admin.status` covers. Left out if the policy has no tag."
 
     Verdict:
       description: "The answer to \"is everything signing?\"."

@@ -3,7 +3,7 @@
 //! not name.
 #![no_main]
 
-use consigner_rules::policy::{Caller, Denial, Operation, diff};
+use consigner_rules::policy::{Caller, Denial, KeyTags, Operation, diff};
 use consigner_rules::{Policy, codec};
 use libfuzzer_sys::fuzz_target;
 
@@ -24,7 +24,9 @@ fuzz_target!(|bytes: &[u8]| {
             assert!(diff(Some(&policy), &policy).is_empty());
             let _warnings = policy.warnings();
             for operation in Operation::all() {
-                let decided = policy.decide(&Caller::default(), operation, None);
+                let decided = policy
+                    .rights(&Caller::default(), &KeyTags::default())
+                    .and_then(|rights| rights.decide(operation, None));
                 assert!(matches!(decided, Err(Denial::UnknownCaller { .. })));
             }
         }

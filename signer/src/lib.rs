@@ -13,6 +13,7 @@
 //! | `resume` | the one way to lower a floor |
 //! | `holds` | doppelganger protection, and what beacon nodes have shown of held keys |
 //! | `key_sources` | what the key sources offer, and the keys that have left them |
+//! | `tags` | the keys' tags |
 //! | `data_key` | the data keys under which keys are sealed |
 //! | `admin` | policy, tokens and members |
 //! | `keys` | the keyring, and what others may know of it |
@@ -30,6 +31,7 @@ mod orders;
 mod resume;
 mod sign;
 mod signer;
+mod tags;
 mod threshold;
 pub mod waits;
 mod watermarks;

@@ -42,6 +42,7 @@ pub(crate) async fn import(
         items,
         recipient,
         mut protection,
+        tag,
         to_check,
     } = run_blocking(move || parse_import(&body, &root)).await??;
     protection.is_signer_stopped = is_signer_stopped;
@@ -52,7 +53,7 @@ pub(crate) async fn import(
         check_recipient(&admin.app, recipient)?;
     }
 
-    let request = ImportRequest::begin(admin, protection, "from an operator").await?;
+    let request = ImportRequest::begin(admin, protection, tag, "from an operator").await?;
     let data = if to_check.is_empty() {
         // An operator who has given up goes on to `keys delete`, which cannot stop a key that
         // arrives after it.
@@ -134,6 +135,7 @@ pub(crate) struct ParsedImport {
     /// The keyholder that the items are encrypted for.
     recipient: Option<Recipient>,
     protection: Protection,
+    tag: Option<String>,
     to_check: Vec<PublicKey>,
 }
 
@@ -147,6 +149,7 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
         accept,
         justified_epoch,
         allow_lower_source,
+        tag,
         check,
     } = secrets::parse(body, SHAPE)?;
 
@@ -187,6 +190,7 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
         items,
         recipient,
         protection,
+        tag,
         to_check: check,
     })
 }

@@ -1,12 +1,13 @@
 //! `GET /admin/v1/keys/idle[?epochs=N|?seconds=N]`: validators that have not attested for that
-//! long.
+//! long. With `tag=NAME`, only those of that tag.
 
+use super::keys_tags::keys_of;
 use crate::admission::Admin;
 use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::idle::{self, IDLE_EPOCHS};
 use crate::offload::run_blocking;
-use crate::query::pairs;
+use crate::query::{pairs, values};
 use axum::extract::RawQuery;
 use axum::response::Response;
 
@@ -15,18 +16,20 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Respo
     let epochs =
         parse_epochs(&query, admin.app.network.epoch_duration_ms().max(1)).ok_or_else(|| {
             ApiError::BadRequest(
-                "the query must be empty, epochs=N or seconds=N, where N is at least 1".to_owned(),
+                "apart from tag=NAME, the query must be empty, epochs=N or seconds=N, where N is at least 1".to_owned(),
             )
         })?;
 
     admin.app.barrier().await?;
     admin.recheck_locally()?;
     let memory = admin.app.reserve_per_key(Item::Entry)?;
+    let tag = values(&query, "tag").next();
+    let of_tag = tag.map(|tag| keys_of(&admin.app, tag)).transpose()?;
 
     run_blocking(move || {
         let access = admin.key_access()?;
         memory.into_json(&idle::report(&admin.app, epochs, |keys| {
-            access.filter_allowed(keys)
+            access.filter_allowed(of_tag.unwrap_or(keys))
         }))
     })
     .await?
@@ -34,7 +37,8 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Respo
 
 /// Parses the query into a number of epochs. Seconds are rounded up to whole epochs.
 fn parse_epochs(query: &str, epoch_ms: u64) -> Option<u64> {
-    let epochs = match pairs(query).collect::<Vec<_>>()[..] {
+    let times = pairs(query).filter(|(name, _)| *name != "tag");
+    let epochs = match times.collect::<Vec<_>>()[..] {
         [] => IDLE_EPOCHS,
         [("epochs", count)] => count.parse().ok()?,
         [("seconds", count)] => count

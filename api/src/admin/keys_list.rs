@@ -10,13 +10,14 @@ use consigner_rules::hold::HoldState;
 use consigner_rules::{PublicKey, State};
 use consigner_wire::{Data, Held, InSources, KeyEntry};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
     app.barrier_for_key_list().await?;
     let memory = app.reserve_per_key(Item::Entry)?;
 
-    let (keys, sealers) = app.cluster.read(|state| {
+    let (keys, sealers, tags) = app.cluster.read(|state| {
         let mut records = state.key_sources().values();
         let follows_sources = state.rules_version() >= RULES_WITH_KEY_SOURCES
             && (app.signer.has_sources()
@@ -36,7 +37,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
             .data_keys()
             .map(|data_key| (data_key.id, data_key.sealer.clone()))
             .collect();
-        (keys, sealers)
+        (keys, sealers, Arc::clone(state.key_tags()))
     });
     let shared = app.cluster.read(|state| {
         state
@@ -68,6 +69,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
                 shared,
                 sources: *sources,
                 hold: *hold,
+                tag: tags.of(&pubkey).map(str::to_owned),
             })
         };
 

@@ -16,6 +16,7 @@ pub(crate) mod keyholder;
 pub(crate) mod keys;
 pub(crate) mod keys_idle;
 pub(crate) mod keys_list;
+pub(crate) mod keys_tags;
 pub(crate) mod policy;
 pub(crate) mod reload;
 mod request;

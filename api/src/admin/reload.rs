@@ -1,14 +1,18 @@
 //! `/reload`, as Web3Signer has it: imports what is new in the key sources, and never disables a
 //! key.
 
+use crate::admission::key_access::KeyAccess;
 use crate::admission::{Admin, Audited, Client};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::reload::{ReloadState, ReloadStatus};
 use consigner_net::wire::error_body;
+use consigner_rules::policy::{self, AdminVerb};
 use http::StatusCode;
 use serde_json::{Value, json};
+
+const HIDDEN: &str = "a source or a key has failed; an administrator can see which";
 
 const NO_SOURCES: &str = "this node has no key sources to reload: set keys.source";
 
@@ -50,13 +54,22 @@ pub(crate) async fn post(admin: Admin) -> Result<(StatusCode, Json<Value>), ApiE
 }
 
 pub(crate) async fn get(client: Client) -> Json<Value> {
-    let status = client
+    let mut status = client
         .shared
         .app
         .reload
         .as_ref()
         .map(|reloader| reloader.status())
         .unwrap_or_default();
+
+    // The error names a key or its file, which may be another pool's.
+    let may_see = |operation| KeyAccess::new(client.authorizer(), operation).allows_every_key();
+    if let Some(error) = &mut status.last_error
+        && !may_see(policy::Operation::ListKeys)
+        && !may_see(policy::Operation::Admin(AdminVerb::Reload))
+    {
+        HIDDEN.clone_into(error);
+    }
     Json(to_json(&status))
 }
 

@@ -15,6 +15,7 @@ use crate::metrics;
 use crate::offload::run_to_completion;
 use axum::extract::{FromRequestParts, Request};
 use consigner_net::BufferedBody;
+use consigner_rules::policy;
 use http::request::Parts;
 use std::sync::Arc;
 use std::time::Duration;
@@ -162,6 +163,14 @@ impl Admin {
             shared: &self.shared,
             caller: &self.caller,
         }
+    }
+
+    /// Whether the call is one of the key manager API.
+    pub(crate) const fn is_key_manager(&self) -> bool {
+        matches!(
+            self.requirement.operation(),
+            Some(policy::Operation::KeyManager(_))
+        )
     }
 
     /// The keys on which the caller may use this endpoint.

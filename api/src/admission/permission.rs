@@ -9,7 +9,7 @@
 use super::caller::Caller;
 use crate::app::{ClientPolicy, ListenerState};
 use crate::listener::ListenerKind;
-use consigner_rules::policy::{self, Denial, Operation, Permission, Policy};
+use consigner_rules::policy::{self, Denial, KeyTags, Operation, Permission, Policy, Rights};
 use consigner_rules::{PublicKey, SignRequest, SigningType, Slot, State};
 use std::sync::Arc;
 
@@ -58,7 +58,9 @@ impl Authorizer<'_> {
         key: Option<&PublicKey>,
     ) -> Decision {
         self.decide_by_policy(state, operation, |credentials| {
-            policy.decide(credentials, operation, key)
+            policy
+                .rights(credentials, state.key_tags())?
+                .decide(operation, key)
         })
     }
 
@@ -91,7 +93,7 @@ impl Authorizer<'_> {
 
         self.check_address_and_host(policy, Operation::ListKeys)?;
         self.decide_by_policy(state, Operation::ListKeys, |credentials| {
-            let rights = policy.rights(credentials)?;
+            let rights = policy.rights(credentials, state.key_tags())?;
             Ok(Permission {
                 client: rights.client().to_owned(),
                 role: String::new(),
@@ -115,31 +117,22 @@ impl Authorizer<'_> {
 
         self.check_address_and_host(policy, operation)?;
         self.decide_by_policy(state, operation, |credentials| {
-            policy.admit(credentials, request, now)
+            policy
+                .rights(credentials, state.key_tags())?
+                .admit(request, now)
         })
     }
 
-    /// Filters `keys` to those on which the caller may perform `operation`. Slow for 100,000 keys.
-    pub(crate) fn allowed_keys(
+    /// The caller's rights for `operation`; `None` if its address, host or credentials give it none.
+    pub(crate) fn rights<'p>(
         &self,
-        policy: &Arc<Policy>,
+        policy: &'p Arc<Policy>,
+        tags: &'p KeyTags,
         operation: Operation,
-        mut keys: Vec<PublicKey>,
-    ) -> Vec<PublicKey> {
-        let credentials = self
-            .check_address_and_host(policy, operation)
-            .and_then(|()| self.accepted_credentials(operation));
-
-        let Ok(credentials) = credentials else {
-            return Vec::new();
-        };
-        let Ok(rights) = policy.rights(&credentials) else {
-            return Vec::new();
-        };
-
-        keys.retain(|key| rights.allows_key(operation, key));
-
-        keys
+    ) -> Option<Rights<'p>> {
+        self.check_address_and_host(policy, operation).ok()?;
+        let credentials = self.accepted_credentials(operation).ok()?;
+        policy.rights(&credentials, tags).ok()
     }
 
     fn decide_by_policy(

@@ -91,6 +91,8 @@ pub enum Operation {
     KeyImport,
     /// Disabling a validator key on all nodes.
     KeyDelete,
+    /// Changing a validator key's tag.
+    KeyTag,
     /// Exporting signing history.
     HistoryExport,
     /// Merging signing history.
@@ -263,6 +265,7 @@ impl Operation {
         match self {
             Self::KeyImport => "key_import",
             Self::KeyDelete => "key_delete",
+            Self::KeyTag => "key_tag",
             Self::HistoryExport => "history_export",
             Self::HistoryImport => "history_import",
             Self::WatermarkRaise => "watermark_raise",

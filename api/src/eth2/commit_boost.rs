@@ -3,6 +3,7 @@
 use super::attempt::record_not_admitted;
 use super::steps;
 use crate::admission::Client;
+use crate::admission::key_access::KeyAccess;
 use crate::admission::memory::Item;
 use crate::app::ListenerState;
 use crate::error::ApiError;
@@ -38,19 +39,17 @@ pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
     app.barrier_for_key_list().await?;
     let memory = app.reserve_per_key(Item::Entry)?;
 
-    let (keys, policy) = app.cluster.read(|state| {
+    let keys = app.cluster.read(|state| {
         client
             .authorizer()
             .may(state, OPERATION, None)
             .map_err(ApiError::Forbidden)?;
         let keys: Vec<PublicKey> = state.keys().map(|sealed| sealed.public_key).collect();
-        Ok::<_, ApiError>((keys, state.policy().cloned()))
+        Ok::<_, ApiError>(keys)
     })?;
 
     run_blocking(move || {
-        let allowed_keys = policy.map_or_else(Vec::new, |policy| {
-            client.authorizer().allowed_keys(&policy, OPERATION, keys)
-        });
+        let allowed_keys = KeyAccess::new(client.authorizer(), OPERATION).filter_allowed(keys);
         let keys = allowed_keys.into_iter().map(|consensus| KeyWithProxies {
             consensus,
             proxy_bls: [],

@@ -1,6 +1,7 @@
 //! `GET /api/v1/eth2/publicKeys` and `GET /api/v1/eth2/highWatermark`.
 
 use crate::admission::Client;
+use crate::admission::key_access::KeyAccess;
 use crate::admission::memory::Item;
 use crate::error::ApiError;
 use crate::json::Json;
@@ -25,27 +26,24 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
     let app = &client.shared.app;
     app.barrier_for_key_list().await?;
     let memory = app.reserve_per_key(Item::PublicKey)?;
-    let (keys, policy) = app.cluster.read(|state| {
+    let (keys, has_policy) = app.cluster.read(|state| {
         let keys: Vec<PublicKey> = state
             .keys()
             .map(|sealed| sealed.public_key)
             .filter(|key| !app.signer.withholds(state, key))
             .collect();
-        (keys, state.policy().cloned())
+        (keys, state.policy().is_some())
     });
 
-    if policy.is_some() {
+    if has_policy {
         client.check_may_list()?;
     }
 
     // Filtering and serializing 100,000 keys takes tens of milliseconds, too long for an async
     // task.
     run_blocking(move || {
-        let authorizer = client.authorizer();
-        memory.into_json(&match policy {
-            Some(policy) => authorizer.allowed_keys(&policy, Operation::ListKeys, keys),
-            None => keys,
-        })
+        let access = KeyAccess::new(client.authorizer(), Operation::ListKeys);
+        memory.into_json(&access.filter_allowed(keys))
     })
     .await?
 }

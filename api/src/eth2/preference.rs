@@ -194,7 +194,7 @@ impl PreferredClient {
         // A policy that knows the client by something else than its name cannot be asked.
         let rights = state
             .policy()
-            .and_then(|policy| policy.rights(&caller).ok());
+            .and_then(|policy| policy.rights(&caller, state.key_tags()).ok());
         rights.is_none_or(|rights| rights.allows_key(Operation::Sign(request.signing_type), key))
     }
 

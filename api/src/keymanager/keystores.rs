@@ -129,7 +129,7 @@ pub(crate) async fn import(
     } else {
         "from a keystore"
     };
-    let request = Arc::new(ImportRequest::begin(admin, protection, source).await?);
+    let request = Arc::new(ImportRequest::begin(admin, protection, None, source).await?);
     let mut results = Vec::with_capacity(keystores.len());
     let mut keystores = keystores.into_iter().peekable();
 

@@ -22,6 +22,7 @@ use consigner_wire::{ClusterStatus, Overview, Refusal};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use visibility::Visibility;
+pub(crate) use visibility::hide_seen_keys;
 
 /// Allows one overview at a time. Each scans every validator, so many at once would take CPU time
 /// from signing.
@@ -58,6 +59,7 @@ pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
             }
         }
 
+        hide_seen_keys(&admin, &mut status);
         let overview = build_overview(&admin, &status, now_ms);
 
         // The raw activity names every key and client, so it must not reach the caller.
@@ -81,12 +83,13 @@ fn build_overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overvie
     let app = &admin.app;
     let visibility = Visibility::of(admin);
     let mut hides_idle = false;
-    let validators = idle::summary(app, |idle| {
+    let mut validators = idle::summary(app, |idle| {
         let count = idle.len();
         let visible = visibility.visible_keys(idle);
         hides_idle = visible.len() < count;
         visible
     });
+    visibility.retain_tags(&mut validators.tags);
 
     let unredacted = merge::refusals(status);
     let refusals: Vec<Refusal> = unredacted

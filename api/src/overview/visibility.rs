@@ -1,17 +1,34 @@
 //! Which names a caller may see in an overview: `admin.status` alone shows no key, client or
 //! slashing record.
 
+use super::reports_mut;
 use crate::admission::Admin;
 use crate::admission::key_access::KeyAccess;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::{AdminVerb, Operation};
-use consigner_wire::Refusal;
+use consigner_status::GroupState;
+use consigner_wire::{ClusterStatus, Refusal, TagCount};
 use std::sync::OnceLock;
 
 const NOT_GRANTED: &str = "Some details are hidden: you need admin.keys-list to see keys, admin.policy-read to see \
      clients, and additionally admin.history-export to see full reasons.";
 const NOT_CURRENT: &str =
     "Keys and clients are hidden: without a quorum, this node may not have the latest policy.";
+
+/// A blocked group's text names keys, which a caller must not see unless its `admin.status` covers all.
+pub(crate) fn hide_seen_keys(admin: &Admin, status: &mut ClusterStatus) {
+    let groups = reports_mut(status).flat_map(|report| &mut report.description.holds.groups);
+    let blocked: Vec<_> = groups
+        .filter(|group| group.state == GroupState::Blocked)
+        .collect();
+    let access = KeyAccess::new(admin.authorizer(), Operation::Admin(AdminVerb::Status));
+    if blocked.is_empty() || access.allows_every_key() {
+        return;
+    }
+    for group in blocked {
+        "blocked, because a beacon node has seen another signer".clone_into(&mut group.why);
+    }
+}
 
 /// What one caller may see in an overview: only what it could also read from other endpoints.
 pub(super) struct Visibility<'a> {
@@ -51,6 +68,12 @@ impl<'a> Visibility<'a> {
         } else {
             Vec::new()
         }
+    }
+
+    /// Leaves out the tags that the caller's `admin.status` does not cover.
+    pub(super) fn retain_tags(&self, counts: &mut Vec<TagCount>) {
+        let access = KeyAccess::new(self.admin.authorizer(), Operation::Admin(AdminVerb::Status));
+        counts.retain(|count| access.allows_tag(count.tag.as_deref()));
     }
 
     pub(super) fn sees_clients(&self) -> bool {

@@ -5,7 +5,9 @@ use super::plot;
 use crate::overview::Document;
 use consigner_status::{NodeStatus, Role};
 use consigner_wire::words::{count, format_duration, number};
-use consigner_wire::{IdleReason, IdleValidator, Level, MemberRow, Overview, Refusal, Section};
+use consigner_wire::{
+    IdleReason, IdleValidator, Level, MemberRow, Overview, Refusal, Section, TagCount,
+};
 use maud::{Markup, html};
 
 /// Idle validators that are shown without opening the list.
@@ -156,12 +158,30 @@ fn validators(overview: &Overview) -> Markup {
                 (count(validators.idle_epochs, "epoch")) "."
             }
         }
+        @if !validators.tags.is_empty() { (tags(&validators.tags)) }
         @if !shown.is_empty() { (idle("Validators that have not attested lately", shown, overview.time_ms)) }
         @if !collapsed.is_empty() {
             details #more-idle {
                 summary { "Show " (collapsed.len()) " more" }
                 (idle("More validators that have not attested lately", collapsed, overview.time_ms))
                 p.note { code { "consigner keys list --idle" } " lists all." }
+            }
+        }
+    }
+}
+
+fn tags(counts: &[TagCount]) -> Markup {
+    html! {
+        table aria-label="Validators by tag" {
+            thead { tr { th scope="col" { "Tag" } th.number scope="col" { "Signing" } th.number scope="col" { "Silent" } } }
+            tbody {
+                @for count in counts {
+                    tr {
+                        th scope="row" { bdi { (count.label()) } }
+                        td.number { (number(count.signing)) }
+                        td.number { (number(count.silent)) }
+                    }
+                }
             }
         }
     }

@@ -41,6 +41,7 @@ async fn each_path_takes_the_documented_methods_and_each_read_answers_as_documen
         {
             let query = match path.rsplit('/').next().unwrap() {
                 "explain" => format!("?pubkey={}&epoch=1", interop_secret(0).public_key()),
+                "tags" => "?tag=".to_owned(),
                 "keyholder" => format!("?nonce=0x{}", "11".repeat(32)),
                 _ => String::new(),
             };

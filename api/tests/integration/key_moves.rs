@@ -75,14 +75,6 @@ async fn a_role_reaches_its_keys_with_every_verb_and_no_other() {
     let marks = |pubkeys: Value| json!({"slot": "1", "pubkeys": pubkeys}).to_string();
     let file = history(root, &[keys[0], other], 7, EPOCH - 9, EPOCH - 8).to_string();
     for (refused, names_key) in [
-        (delete_keys(KEYSTORES, &[keys[0], other]), true),
-        (
-            post(
-                "/admin/v1/keys/delete",
-                json!({"pubkeys": [other]}).to_string(),
-            ),
-            true,
-        ),
         (
             get(&format!("/admin/v1/history/export?pubkeys={other}")),
             true,
@@ -126,6 +118,13 @@ async fn a_role_reaches_its_keys_with_every_verb_and_no_other() {
             "only what was named is named: {}",
             answer.body
         );
+    }
+
+    for deletion in [
+        delete_keys(KEYSTORES, &[other]),
+        post_keys("/admin/v1/keys/delete", &json!({"pubkeys": [other]})),
+    ] {
+        assert_eq!(statuses(&ask(deletion).await.json()), ["error"]);
     }
 
     let response = ask(post_keys(KEYSTORES, &import_of(&secrets[1..2], None))).await;

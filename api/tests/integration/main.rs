@@ -33,4 +33,6 @@ mod reload;
 mod rewrap;
 mod sign;
 mod surface;
+mod tag_routes;
+mod tags;
 mod two_clients;

@@ -690,22 +690,30 @@ async fn who_may_make_tokens_cannot_make_itself_an_operator() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_for_a_tag_needs_a_creator_with_every_key_of_that_tag() {
+async fn a_token_for_a_tag_needs_a_creator_with_that_tag() {
     let node = node().await;
     let [own, foreign] = [0, 1].map(|index| interop_secret(index).public_key());
     let roles = format!(
-        "  clerk: {{keys: [\"{own}\"], operations: [duties, admin.tokens]}}\n  \
+        "  clerk: {{keys: {{tags: [own]}}, operations: [duties, admin.tokens]}}\n  \
+         lister: {{keys: [\"{own}\"], operations: [duties, admin.tokens]}}\n  \
          small: {{keys: {{tags: [own]}}, operations: [duties]}}\n  \
          large: {{keys: {{tags: [both]}}, operations: [duties]}}\n"
     );
-    let clerk = "  - {name: clerk, certificate: {common-name: client}, roles: [clerk]}\n";
+    let clerks = "  - {name: clerk, certificate: {common-name: client}, roles: [clerk]}\n  \
+                  - {name: lister, certificate: {common-name: stranger}, roles: [lister]}\n";
     let tags = format!("tags:\n  own: [\"{own}\"]\n  both: [\"{own}\", \"{foreign}\"]\n");
-    node.applied(&(policy(&roles, clerk) + &tags)).await;
+    node.applied(&(policy(&roles, clerks) + &tags)).await;
 
-    for (role, status) in [("small", 200), ("large", 403)] {
-        let body = json!({"name": role, "roles": [role]}).to_string();
-        let answer = post(TOKENS, body).by("client").of(&node).await;
-        assert_eq!(answer.status, status, "{role}: {}", answer.body);
+    // A tag can gain keys without a change of the policy, so it is not enough to list those
+    // that it has today.
+    for (creator, role, status) in [
+        ("client", "small", 200),
+        ("client", "large", 403),
+        ("stranger", "small", 403),
+    ] {
+        let body = json!({"name": format!("{creator}-{role}"), "roles": [role]}).to_string();
+        let answer = post(TOKENS, body).by(creator).of(&node).await;
+        assert_eq!(answer.status, status, "{creator}, {role}: {}", answer.body);
     }
 }
 

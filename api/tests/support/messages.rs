@@ -1,6 +1,6 @@
 //! Requests for tests: small, valid, on mainnet at Electra.
 
-use consigner_rules::{Network, Root};
+use consigner_rules::{Network, PublicKey, Root};
 use serde_json::{Value, json};
 
 /// An epoch of Electra.
@@ -38,4 +38,11 @@ pub fn block(slot: u64, state: u8) -> Value {
 
 pub fn randao(epoch: u64) -> Value {
     json!({"type": "RANDAO_REVEAL", "fork_info": fork_info(), "randao_reveal": {"epoch": epoch.to_string()}})
+}
+
+pub fn deposit(key: &PublicKey, withdrawal_credentials: Root) -> Value {
+    json!({"type": "DEPOSIT", "deposit": {
+        "pubkey": key, "withdrawal_credentials": withdrawal_credentials, "amount": "32000000000",
+        "genesis_fork_version": "0x00000000",
+    }})
 }

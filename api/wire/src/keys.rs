@@ -25,6 +25,19 @@ pub struct KeyEntry {
     /// Set while doppelganger protection keeps it from signing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Held>,
+    /// The key's own tag. The policy's lists may add it to others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tag: Option<String>,
+}
+
+/// Sets the tag of keys that the cluster holds or has deleted.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TagKeys {
+    /// Empty to remove their tags.
+    pub tag: String,
+    /// The response lists its results in this order, as `tagged`, `unchanged` or `not_found`.
+    pub pubkeys: Vec<PublicKey>,
 }
 
 /// Why a held key does not sign yet.
@@ -79,6 +92,9 @@ pub struct ImportKeys<S> {
     /// Accept a `justified_epoch` below the source of an attestation that the cluster has signed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_lower_source: bool,
+    /// The tag that the keys get. A key that the cluster holds with another tag, or with none, is refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tag: Option<String>,
     /// Import nothing; report which of these keys would be refused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub check: Vec<PublicKey>,

@@ -160,6 +160,28 @@ pub struct Validators {
     pub idle_epochs: u64,
     /// The first few idle validators that the caller may list, beginning with the stopped ones.
     pub idle: Vec<IdleValidator>,
+    /// The tags that the caller's `admin.status` covers, by name. Empty if the policy has no tag.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<TagCount>,
+}
+
+/// The keys of one tag, by their last attestation.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TagCount {
+    /// `None` for the keys that belong to no tag of the policy.
+    pub tag: Option<String>,
+    /// Keys that attested through this cluster within the `idle_epochs` of [`Validators`].
+    pub signing: u64,
+    /// All its other keys.
+    pub silent: u64,
+}
+
+impl TagCount {
+    /// The tag for people. No tag's name has parentheses.
+    #[must_use]
+    pub fn label(&self) -> &str {
+        self.tag.as_deref().unwrap_or("(no tag)")
+    }
 }
 
 /// One section of the status page, such as keys or archive.

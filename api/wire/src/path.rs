@@ -54,6 +54,8 @@ pub const HIGH_WATERMARK_CLEAR: &str = "/admin/v1/history/watermarks/high/clear"
 pub const KEYS: &str = "/admin/v1/keys";
 /// `GET`: `IdleReport`.
 pub const KEYS_IDLE: &str = "/admin/v1/keys/idle";
+/// `GET` with `?tag=`: a list of public keys. `POST` `TagKeys`: a list of `KeyStatus`.
+pub const KEYS_TAGS: &str = "/admin/v1/keys/tags";
 /// `POST` `ImportKeys`: a list of `KeyStatus`.
 pub const KEYS_IMPORT: &str = "/admin/v1/keys/import";
 /// `POST` `DeleteKeys`: `Deletion`.

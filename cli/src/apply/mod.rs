@@ -1,6 +1,7 @@
 //! The flags and the exit code of `consigner apply`. The work is in [`consigner_hosts`].
 
 mod login;
+mod pools;
 mod repair_flags;
 mod report;
 mod step_console;
@@ -95,6 +96,8 @@ enum Part {
     Settings,
     /// The files, and the nodes of `init node`; the package goes only where there is none
     Joins,
+    /// The pools of `init pool`, in the policy; this logs in to no machine
+    Pools,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -127,6 +130,40 @@ pub async fn main(args: ApplyArgs) -> CommandResult {
 
 async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
     let directory = Directory::open(&args.dir)?;
+    let pools = directory.pools();
+    let asks_for_repair = args.repair.supply.fresh_shares || !args.repair.given.is_empty();
+    if args.scope().is_none() && (args.restart || !args.package.is_empty() || asks_for_repair) {
+        return Err(usage(
+            "`--only pools` changes no machine: leave out the flags that do",
+        ));
+    }
+
+    match args.scope() {
+        Some(_) if directory.is_trial() && !pools.is_empty() => {
+            output::stderr_line(
+                "looking only at the policy, because you start these nodes by hand",
+            );
+        }
+        Some(scope) => apply_to_machines(args, scope, &directory, summary).await?,
+        None => {}
+    }
+    if !pools.is_empty() && matches!(args.only, None | Some(Part::Pools)) {
+        pools::add(args, &pools, summary).await?;
+    }
+
+    Ok(if summary.left.is_empty() {
+        Exit::Done
+    } else {
+        Exit::Partly
+    })
+}
+
+async fn apply_to_machines(
+    args: &ApplyArgs,
+    scope: Scope,
+    directory: &Directory<'_>,
+    summary: &mut Summary,
+) -> CommandResult<()> {
     let mut goal = directory.goal()?;
     let skips_this_machine = args
         .skip
@@ -138,7 +175,7 @@ async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
         lacks_timer = directory.add_backup_timer(&mut goal).err();
     }
     skip_machines(&mut goal, &args.skip, directory.has_daily_backups())?;
-    let options = args.options(&goal, directory.has_threshold_keys())?;
+    let options = args.options(scope, &goal, directory.has_threshold_keys())?;
     let repair = (directory.has_threshold_keys() && options.scope.has_joins())
         .then(|| args.repair.job(&args.dir, false))
         .transpose()?;
@@ -170,6 +207,7 @@ async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
         is_changed: has_failed_repair || !done.is_empty(),
         done,
         planned: rest.steps,
+        policy: Vec::new(),
         left: describe_remarks(&rest.left, &goal),
         notes: describe_remarks(&rest.notes, &goal),
     };
@@ -185,13 +223,9 @@ async fn apply(args: &ApplyArgs, summary: &mut Summary) -> CommandResult {
         pending::clear(&args.dir, rest.misses_files, rest.misses_settings)?;
     }
     if !summary.done.is_empty() {
-        summary.notes.extend(reminders(args, &directory));
+        summary.notes.extend(reminders(args, directory));
     }
-    Ok(if summary.left.is_empty() {
-        Exit::Done
-    } else {
-        Exit::Partly
-    })
+    Ok(())
 }
 
 fn explain_stop(stop: &Stop, goal: &Goal, has_acted: bool) -> JobError {
@@ -264,13 +298,23 @@ fn skip_machines(goal: &mut Goal, hosts: &[String], has_timer: bool) -> CommandR
 }
 
 impl ApplyArgs {
-    fn options(&self, goal: &Goal, has_threshold_keys: bool) -> CommandResult<Options> {
-        let scope = match self.only {
-            None => Scope::All,
-            Some(Part::Files) => Scope::Files,
-            Some(Part::Settings) => Scope::Settings,
-            Some(Part::Joins) => Scope::Joins,
-        };
+    /// What is done on the machines, if anything.
+    const fn scope(&self) -> Option<Scope> {
+        match self.only {
+            None => Some(Scope::All),
+            Some(Part::Files) => Some(Scope::Files),
+            Some(Part::Settings) => Some(Scope::Settings),
+            Some(Part::Joins) => Some(Scope::Joins),
+            Some(Part::Pools) => None,
+        }
+    }
+
+    fn options(
+        &self,
+        scope: Scope,
+        goal: &Goal,
+        has_threshold_keys: bool,
+    ) -> CommandResult<Options> {
         if self.restart && !scope.has_restarts() {
             return Err(usage(
                 "--restart goes with no other part than `--only settings`",

@@ -10,12 +10,16 @@ use consigner_hosts::Operator;
 use consigner_hosts::plan::{Plan, Step};
 use serde_json::json;
 
+const DRY_RUN: &str = "Nothing was changed, because of --dry-run.";
+
 /// What a run has done and has left, in words.
 #[derive(Default)]
 pub(super) struct Summary {
     pub is_changed: bool,
     pub done: Vec<Step>,
     pub planned: Vec<Step>,
+    /// The changes of the policy that add pools, whether or not they were made.
+    pub policy: Vec<String>,
     pub left: Vec<String>,
     pub notes: Vec<String>,
 }
@@ -59,6 +63,7 @@ pub(super) fn print_json(summary: &Summary, result: &CommandResult) {
         "changed": summary.is_changed,
         "done": summary.done,
         "planned": summary.planned,
+        "policy": summary.policy,
         "left": summary.left,
         "notes": summary.notes,
         "error": result.as_ref().err().map(ToString::to_string),
@@ -68,7 +73,8 @@ pub(super) fn print_json(summary: &Summary, result: &CommandResult) {
 pub(super) fn print(summary: &Summary, exit: Exit) {
     let mut lines = steps_by_host(&summary.planned);
     let verdict = match (summary.is_changed, exit == Exit::Done) {
-        _ if !summary.planned.is_empty() => "Nothing was changed, because of --dry-run.",
+        _ if !summary.planned.is_empty() => DRY_RUN,
+        (false, true) if !summary.policy.is_empty() => DRY_RUN,
         (false, true) => "Nothing to do.",
         (false, false) => "Nothing was changed.",
         (true, true) => "Done.",

@@ -188,6 +188,7 @@ fn render_once(status: &Status, layout: Layout, now: i64) -> String {
         .into_iter()
         .collect();
     parts.push(render_tables(status, layout, now));
+    parts.extend(status.overview.as_ref().and_then(overview::render_tags));
     layout.fit("", parts.join("\n\n"))
 }
 

@@ -114,6 +114,8 @@ checks! {
         "No policy is applied";
     FEE_RECIPIENTS: "access.fee-recipients", Access, "Fee recipients are pinned",
         "Fee recipients are not pinned";
+    TOOLS: "access.tools", Access, "Tools reach only their own keys",
+        "A tool reaches every key";
     TOKENS: "access.tokens", Access, "Tokens expire",
         "A token has expired, or never expires";
     ADMIN_CA: "access.admin-ca", Access, "Administrators have a CA of their own",

@@ -3,7 +3,7 @@
 
 use super::catalog;
 use super::checks::cluster::{self, ClockOffset};
-use super::checks::{access, archive, beacon, certificates, keyholder, keys};
+use super::checks::{access, archive, beacon, certificates, keyholder, keys, tools};
 use super::probe::{self, judge};
 use super::report::{CheckResult, Finding};
 use consigner_base::error::one_line;
@@ -76,11 +76,7 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
     };
     findings.push(applied.into_finding(&catalog::POLICY, CLUSTER));
     findings.push(fees.into_finding(&catalog::FEE_RECIPIENTS, CLUSTER));
-    findings.push(
-        check_tokens(client)
-            .await
-            .into_finding(&catalog::TOKENS, CLUSTER),
-    );
+    findings.extend(check_tools_and_tokens(client, policy.as_ref()).await);
     findings.push(
         check_data_keys(client)
             .await
@@ -198,11 +194,25 @@ fn applied_version(current: &CurrentPolicy) -> u64 {
     current.policy.as_ref().map_or(0, |_| current.version)
 }
 
-async fn check_tokens(client: &ClusterClient) -> CheckResult {
-    match fetch::<Data<TokenEntry>>(client, path::TOKENS, "tokens").await {
-        Ok(list) => access::check_tokens(&list.data, SystemTime::now()),
-        Err(reason) => CheckResult::skip(reason),
-    }
+async fn check_tools_and_tokens(
+    client: &ClusterClient,
+    policy: Result<&CurrentPolicy, &String>,
+) -> [Finding; 2] {
+    let (tokens, expiry) = match fetch::<Data<TokenEntry>>(client, path::TOKENS, "tokens").await {
+        Ok(Data { data }) => {
+            let expiry = access::check_tokens(&data, SystemTime::now());
+            (data, expiry)
+        }
+        Err(reason) => (Vec::new(), CheckResult::skip(reason)),
+    };
+    let reach = match policy {
+        Ok(current) => tools::check_tools(current.policy.as_deref(), &tokens),
+        Err(reason) => CheckResult::skip(reason.clone()),
+    };
+    [
+        reach.into_finding(&catalog::TOOLS, CLUSTER),
+        expiry.into_finding(&catalog::TOKENS, CLUSTER),
+    ]
 }
 
 async fn check_key_sources(client: &ClusterClient) -> CheckResult {

@@ -70,8 +70,13 @@ async fn examine_configuration(
 
     let reason = "the policy is stored in the cluster: query the cluster with --dir or --endpoint";
     findings.extend(
-        [catalog::POLICY, catalog::FEE_RECIPIENTS, catalog::TOKENS]
-            .map(|check| CheckResult::skip(reason).into_finding(&check, &node.name)),
+        [
+            catalog::POLICY,
+            catalog::FEE_RECIPIENTS,
+            catalog::TOOLS,
+            catalog::TOKENS,
+        ]
+        .map(|check| CheckResult::skip(reason).into_finding(&check, &node.name)),
     );
 
     let reason =

@@ -6,6 +6,7 @@ use super::exporter::WEB3SIGNER_NOTE;
 use super::sink::{CANNOT_WRITE, Sink};
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
+use crate::tags::{parse_tag, some_keys_of};
 use crate::{doubts, output};
 use clap::Args;
 use consigner_base::error::{Context as _, Result};
@@ -42,11 +43,17 @@ pub(super) struct ExportArgs {
     complete: bool,
     #[command(flatten)]
     keys: KeysArgs,
+    /// Only the validators of this tag, those whose keys were deleted included
+    #[arg(long, value_name = "TAG", value_parser = parse_tag, conflicts_with_all = ["keys", "keys_file"])]
+    tag: Option<String>,
 }
 
 pub(super) async fn main(args: &ExportArgs) -> CommandResult {
-    let selection = args.keys.selection().map_err(usage)?;
+    let mut selection = args.keys.selection().map_err(usage)?;
     let client = args.access.admin_client()?;
+    if let Some(tag) = &args.tag {
+        selection = KeySelection::These(some_keys_of(&client, Some(tag)).await?);
+    }
     let to = args.to.as_deref();
 
     let exported = if args.complete {

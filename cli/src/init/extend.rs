@@ -91,7 +91,7 @@ pub(super) fn add_node(
 }
 
 /// Prints the requests to sign, if the operator's own CA signs.
-fn begin_steps<'a>(
+pub(super) fn begin_steps<'a>(
     Extended {
         plan, principals, ..
     }: &'a Extended,

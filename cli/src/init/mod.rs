@@ -3,6 +3,7 @@
 mod create;
 mod exits;
 mod extend;
+mod pool;
 mod protection;
 mod renew;
 mod restore;
@@ -47,6 +48,8 @@ enum InitCommand {
     Collect(renew::CollectArgs),
     /// Write the folder of an additional validator client
     Client(extend::ClientArgs),
+    /// Write the folders of a pool: a validator client and a key manager tool that have keys of their own
+    Pool(pool::PoolArgs),
     /// Write the folder of an additional administrator
     Admin(extend::AdminArgs),
     /// Write the folder of an additional node, or of one that replaces another
@@ -68,6 +71,7 @@ pub fn main(args: InitArgs) -> CommandResult {
         Some(InitCommand::Renew(args)) => renew::renew(args),
         Some(InitCommand::Collect(args)) => renew::collect(&args),
         Some(InitCommand::Client(args)) => extend::add_client(&args),
+        Some(InitCommand::Pool(args)) => pool::main(args),
         Some(InitCommand::Admin(args)) => extend::add_admin(&args),
         Some(InitCommand::Node(args)) => extend::add_node(args),
         Some(InitCommand::Update(args)) => run_async(update::main(args)),

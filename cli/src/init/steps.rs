@@ -27,7 +27,7 @@ pub(super) struct Steps<'a> {
 }
 
 /// Prints a sentence and its commands.
-fn print_step(sentence: &str, commands: impl IntoIterator<Item = String>) {
+pub(super) fn print_step(sentence: &str, commands: impl IntoIterator<Item = String>) {
     output::line(&format!("\n{sentence}"));
     for command in commands {
         output::line(&format!("  {command}"));
@@ -318,7 +318,7 @@ impl Steps<'_> {
         );
     }
 
-    fn apply_command(&self) -> String {
+    pub(super) fn apply_command(&self) -> String {
         format!("consigner apply --dir {}", self.quoted_dir())
     }
 
@@ -723,12 +723,12 @@ impl Steps<'_> {
         )
     }
 
-    fn quoted_dir(&self) -> String {
+    pub(super) fn quoted_dir(&self) -> String {
         shell_word(&self.dir.to_string_lossy())
     }
 
     /// The path of a file in the directory, quoted for a shell.
-    fn quoted_path(&self, file: &str) -> String {
+    pub(super) fn quoted_path(&self, file: &str) -> String {
         shell_word(&self.dir.join(file).to_string_lossy())
     }
 }

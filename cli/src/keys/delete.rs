@@ -1,13 +1,13 @@
 //! `consigner keys delete`.
 
-use super::named::NamedKeys;
+use super::named::ChosenKeys;
 use super::old_holders::OldHoldersArgs;
 use crate::access::AccessArgs;
+use crate::confirm::confirm_risk;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
 use consigner_client::cross_check::history::KeySelection;
-use consigner_client::job::usage;
 use consigner_operator_keys::delete::delete;
 use consigner_rules::PublicKey;
 use consigner_wire::{Deletion, KeyStatus};
@@ -21,7 +21,7 @@ pub(super) struct DeleteArgs {
     #[command(flatten)]
     access: AccessArgs,
     #[command(flatten)]
-    keys: NamedKeys,
+    keys: ChosenKeys,
     /// New file for the keys' signing history (EIP-3076); the next signer must import it
     #[arg(
         long,
@@ -34,19 +34,40 @@ pub(super) struct DeleteArgs {
     without_slashing_protection: bool,
     #[command(flatten)]
     old_holders: OldHoldersArgs,
+    /// Do not ask for confirmation, as --tag otherwise does
+    #[arg(long)]
+    yes: bool,
 }
 
 const EXAMPLES: &str = "Examples:
   consigner keys delete --dir cluster --pubkey 0x93247f.. --slashing-protection-out history.json
   consigner keys delete --dir cluster --pubkey-file leaving.txt --slashing-protection-out history.json
+  consigner keys delete --dir cluster --tag lido --slashing-protection-out history.json
 
 A key that is reported as deleted, not_active or not_found no longer signs here; any other still may. The command may be
 repeated: the cluster keeps the history.
 Exit codes: 0 every key is gone, 1 all keys failed or are not known, 2 usage, 3 some keys failed or are not known.";
 
+const ANY_HOST_CAN_TAG: &str =
+    " Any one host can change tags, so start a key elsewhere only if this command lists it.";
+
 pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
-    let public_keys = args.keys.all().map_err(usage)?;
     let client = args.old_holders.apply_to(args.access.admin_client()?);
+    let public_keys = args.keys.all(&client).await?;
+    if let Some(tag) = &args.keys.tag {
+        let count = public_keys.len();
+        let doubt = if client.has_threshold_keys() {
+            ANY_HOST_CAN_TAG
+        } else {
+            ""
+        };
+        confirm_risk(
+            args.yes,
+            &format!(
+                "This deletes all keys of the tag {tag}, which are {count} with those that are gone already.{doubt}"
+            ),
+        )?;
+    }
     let deletion = delete(
         &client,
         &public_keys,

@@ -39,8 +39,12 @@ pub(super) fn parse_idle_for(text: &str) -> Result<IdleFor, String> {
     })
 }
 
-pub(super) async fn main(access: &AccessArgs, idle_for: IdleFor) -> CommandResult {
-    let report = keys::idle(&access.client_for_display()?, idle_for).await?;
+pub(super) async fn main(
+    access: &AccessArgs,
+    idle_for: IdleFor,
+    tag: Option<&str>,
+) -> CommandResult {
+    let report = keys::idle(&access.client_for_display()?, idle_for, tag).await?;
     if !access.print_if_json(&report) {
         print_report(&report);
     }

@@ -4,10 +4,12 @@ use super::idle;
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
+use crate::tags::{keys_of, parse_tag};
 use clap::Args;
 use consigner_client::cross_check::{KeyList, ListedKey, ListingEndpoint};
 use consigner_client::keys::IdleFor;
 use consigner_wire::{Held, InSources};
+use std::collections::BTreeSet;
 
 /// `consigner keys list`.
 #[derive(Debug, Args)]
@@ -19,12 +21,16 @@ pub(super) struct ListArgs {
     /// [default: 3epochs]
     #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "3epochs", value_parser = idle::parse_idle_for)]
     idle: Option<IdleFor>,
+    /// Only the keys of this tag
+    #[arg(long, value_name = "TAG", value_parser = parse_tag)]
+    tag: Option<String>,
 }
 
 const EXAMPLES: &str = "Examples:
   consigner keys list --dir cluster
   consigner keys list --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem --json
+  consigner keys list --dir cluster --tag lido
   consigner keys list --dir cluster --idle
   consigner keys list --dir cluster --idle=1d --json
 
@@ -35,10 +41,15 @@ the hosts disagree. With --idle: 0 answered, whether or not any validator is idl
 
 pub(super) async fn main(args: &ListArgs) -> CommandResult {
     if let Some(idle_for) = args.idle {
-        return idle::main(&args.access, idle_for).await;
+        return idle::main(&args.access, idle_for, args.tag.as_deref()).await;
     }
 
-    let listing = KeyList::fetch(&args.access.admin_client()?).await;
+    let client = args.access.admin_client()?;
+    let mut listing = KeyList::fetch(&client).await;
+    if let Some(tag) = &args.tag {
+        let keys: BTreeSet<_> = keys_of(&client, Some(tag)).await?.into_iter().collect();
+        listing.data.retain(|key| keys.contains(&key.pubkey));
+    }
     let failed = listing
         .endpoints
         .iter()
@@ -82,6 +93,8 @@ fn print_listing(listing: &KeyList) {
             .for_each(|error| output::stderr_line(error));
     }
 
+    // A cluster without pools gets no column for them.
+    let has_tags = listing.data.iter().any(|key| key.tag.is_some());
     let row = |key: &ListedKey| {
         let open_on = if key.sources == Some(InSources::Withheld) {
             "withheld: it has left its sources".to_owned()
@@ -92,7 +105,7 @@ fn print_listing(listing: &KeyList) {
         } else {
             key.open_on.join(" ")
         };
-        vec![
+        let mut cells = vec![
             key.pubkey.to_string(),
             if key.shared {
                 "shares".to_owned()
@@ -101,13 +114,14 @@ fn print_listing(listing: &KeyList) {
             },
             key.sealer.clone().unwrap_or_default(),
             open_on,
-        ]
+        ];
+        cells.extend(has_tags.then(|| output::cell(key.tag.as_ref())));
+        cells
     };
 
-    output::print_table(
-        &["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"],
-        listing.data.iter().map(row),
-    );
+    let mut head = vec!["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"];
+    head.extend(has_tags.then_some("TAG"));
+    output::print_table(&head, listing.data.iter().map(row));
     // Runbooks take "0 keys" as leave to sign elsewhere.
     if listing.data.is_empty() && !listing.doubts.is_empty() {
         output::line("the number of keys is unknown");

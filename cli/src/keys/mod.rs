@@ -12,6 +12,7 @@ mod named;
 mod old_holders;
 mod rewrap;
 mod send_shares;
+mod tag;
 
 pub(crate) use import::{SupplyArgs, print_report as print_import_report};
 
@@ -49,6 +50,8 @@ enum KeysCommand {
     /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not
     /// attested lately
     List(list::ListArgs),
+    /// Change the tag of keys, which moves them to another pool
+    Tag(tag::TagArgs),
     /// Exit validators for good: sign their voluntary exits, and publish or save them
     Exit(exit::ExitArgs),
     /// Delete keys on all nodes and write their signing history
@@ -84,6 +87,7 @@ pub async fn main(args: KeysArgs) -> CommandResult {
         KeysCommand::Import(args) => import::main(*args).await,
         KeysCommand::Repair(args) => import::repair(*args).await,
         KeysCommand::List(args) => list::main(&args).await,
+        KeysCommand::Tag(args) => tag::main(&args).await,
         KeysCommand::Exit(args) => exit::main(&args).await,
         KeysCommand::Delete(args) => delete::main(&args).await,
         KeysCommand::Rewrap(args) => rewrap::main(&args).await,

@@ -1,7 +1,11 @@
-//! The keys that a command names: one by one, or in a file.
+//! The keys that a command names: one by one, in a file, or by their tag.
 
+use crate::exit::CommandResult;
 use crate::history::read_key_list;
+use crate::tags::{parse_tag, some_keys_of};
 use clap::Args;
+use consigner_client::CheckedClient;
+use consigner_client::job::usage;
 use consigner_rules::PublicKey;
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -34,6 +38,30 @@ impl NamedKeys {
             Err("no public key given".to_owned())
         } else {
             Ok(found)
+        }
+    }
+}
+
+/// The ids of the arguments of [`NamedKeys`].
+pub(super) const NAMED: [&str; 3] = ["pubkey", "public_keys", "from_file"];
+
+/// [`NamedKeys`], or `--tag`.
+#[derive(Debug, Args)]
+#[command(mut_arg("pubkey", |arg| arg.required_unless_present("tag")))]
+pub(super) struct ChosenKeys {
+    #[command(flatten)]
+    named: NamedKeys,
+    /// All keys of this tag
+    #[arg(long, value_name = "TAG", value_parser = parse_tag, conflicts_with_all = NAMED)]
+    pub(super) tag: Option<String>,
+}
+
+impl ChosenKeys {
+    /// Each key once. Those of a tag include the ones that were deleted.
+    pub(super) async fn all(&self, client: &CheckedClient) -> CommandResult<Vec<PublicKey>> {
+        match &self.tag {
+            Some(tag) => some_keys_of(client, Some(tag)).await,
+            None => self.named.all().map_err(usage),
         }
     }
 }

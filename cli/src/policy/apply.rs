@@ -6,11 +6,11 @@ use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::{ArgGroup, Args};
 use consigner_client::job::{failed, usage};
-use consigner_client::{CheckedClient, QUICK_TIMEOUT, cross_check};
+use consigner_client::{CheckedClient, QUICK_TIMEOUT};
 use consigner_directory::retired::Retired;
-use consigner_operator_cluster::policy::read;
+use consigner_operator_cluster::policy::{current, read};
 use consigner_rules::Policy;
-use consigner_wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
+use consigner_wire::{ApplyPolicy, PolicyApplied, path};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -136,19 +136,7 @@ async fn request_for_edits(
     client: &CheckedClient,
     edits: &Edits,
 ) -> CommandResult<(ApplyPolicy, Vec<String>)> {
-    let current = cross_check::read(client, async |node| {
-        let current: CurrentPolicy = node.get(path::POLICY).await?;
-        Ok((current.version, current.policy))
-    });
-    let (version, policy) = current.await?.certain()?;
-
-    let document = policy.ok_or_else(|| {
-        failed("the cluster has no policy to change: apply a document first (docs/reference/access.md#policy)")
-    })?;
-    let mut policy = Policy::parse(&document).map_err(|error| {
-        failed(format!("the cluster's policy cannot be read: {error}. Use the version of consigner that the nodes run"))
-    })?;
-
+    let (version, mut policy) = current(client).await?;
     let known_warnings = policy.warnings();
     edits.apply_to(&mut policy).map_err(failed)?;
 

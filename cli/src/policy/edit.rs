@@ -2,7 +2,8 @@
 
 use clap::Args;
 use consigner_rules::Policy;
-use consigner_rules::policy::{CertificateMatch, PolicyClient};
+use consigner_rules::policy::PolicyClient;
+use std::collections::BTreeSet;
 
 /// Changes to the policy that the cluster has.
 #[derive(Debug, Args)]
@@ -30,10 +31,17 @@ impl Edits {
         self.grant.iter().map(|(name, _)| name)
     }
 
-    /// Applies withdrawals before grants, so that using both for one client replaces its roles.
+    /// Using both flags for one client replaces its roles. It keeps its conditions, such as a fingerprint, and its rate.
     pub fn apply_to(&self, policy: &mut Policy) -> Result<(), String> {
         for name in &self.withdraw {
+            let is_granted = self.granted_names().any(|granted| granted == name);
+            let entry = policy.clients.iter().find(|client| client.name == *name);
+            let kept = entry.filter(|_| is_granted).cloned();
             withdraw(policy, name)?;
+            policy.clients.extend(kept.map(|entry| PolicyClient {
+                roles: BTreeSet::new(),
+                ..entry
+            }));
         }
         for (name, role) in &self.grant {
             grant(policy, name, role)?;
@@ -43,16 +51,8 @@ impl Edits {
 }
 
 fn withdraw(policy: &mut Policy, name: &str) -> Result<(), String> {
-    let matches_name = |client: &PolicyClient| {
-        let common_name = client
-            .certificate
-            .as_ref()
-            .and_then(|certificate| certificate.common_name.as_deref());
-        client.name == name || common_name == Some(name)
-    };
-
     // Fail on an unknown name, so that a typo is not mistaken for a successful withdrawal.
-    if !policy.clients.iter().any(matches_name) {
+    if !policy.clients.iter().any(|client| client.has_name(name)) {
         let names: Vec<&str> = policy
             .clients
             .iter()
@@ -64,7 +64,7 @@ fn withdraw(policy: &mut Policy, name: &str) -> Result<(), String> {
         ));
     }
 
-    policy.clients.retain(|client| !matches_name(client));
+    policy.clients.retain(|client| !client.has_name(name));
     Ok(())
 }
 
@@ -77,21 +77,7 @@ fn grant(policy: &mut Policy, name: &str, role: &str) -> Result<(), String> {
         ));
     }
 
-    if let Some(client) = policy.clients.iter_mut().find(|client| client.name == name) {
-        client.roles.insert(role.to_owned());
-        return Ok(());
-    }
-
-    policy.clients.push(PolicyClient {
-        name: name.to_owned(),
-        certificate: Some(CertificateMatch {
-            common_name: Some(name.to_owned()),
-            ..CertificateMatch::default()
-        }),
-        jwt: None,
-        roles: [role.to_owned()].into(),
-        rate: None,
-    });
+    policy.grant(name, role);
     Ok(())
 }
 
@@ -120,6 +106,21 @@ mod tests {
              {name: b, certificate: {common-name: b}, roles: [validator]}",
         );
         assert_eq!(edited, expected);
+    }
+
+    #[test]
+    fn replaced_roles_keep_the_conditions_too() {
+        let client =
+            |role| format!("{{name: a, certificate: {{dns: a.example}}, roles: [{role}]}}");
+        let mut edited = policy(&client("validator"));
+        let edits = Edits {
+            grant: vec![("a".to_owned(), "exits".to_owned())],
+            withdraw: vec!["a".to_owned()],
+        };
+
+        edits.apply_to(&mut edited).unwrap();
+
+        assert_eq!(edited, policy(&client("exits")));
     }
 
     #[test]

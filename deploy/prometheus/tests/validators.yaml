@@ -65,6 +65,21 @@ tests:
       - eval_time: 25m
         expr: *firing
         exp_samples: []
+  - name: a tool deletes three keys
+    interval: 1m
+    input_series:
+      - {series: 'consigner_keymanager_deletions_total{instance="a1"}', values: 0x5 3x30}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 6m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerKeysDeletedByTool"}', value: 1}
+      - eval_time: 25m
+        expr: *firing
+        exp_samples: []
   - name: one cluster is backed up once and then restarted, one never, and one has no keys
     interval: 5m
     input_series:

@@ -40,6 +40,21 @@ pub enum WithdrawalCredentials {
     Compounding(Address),
 }
 
+fn address_credentials(prefix: u8, address: &Address) -> [u8; 32] {
+    let mut bytes = [0_u8; 32];
+    bytes[0] = prefix;
+    bytes[12..].copy_from_slice(&address.0);
+    bytes
+}
+
+impl Address {
+    /// Both kinds of credentials that withdraw to this address.
+    #[must_use]
+    pub fn withdrawal_credentials(&self) -> [[u8; 32]; 2] {
+        [1, 2].map(|prefix| address_credentials(prefix, self))
+    }
+}
+
 impl WithdrawalCredentials {
     /// The 32 bytes that go into a deposit.
     //= consensus-specs phase0 validator.md: BLS_WITHDRAWAL_PREFIX (0x00) "followed by the last 31 bytes of the hash of
@@ -47,13 +62,6 @@ impl WithdrawalCredentials {
     //= consensus-specs electra: COMPOUNDING_WITHDRAWAL_PREFIX (0x02), the same form
     #[must_use]
     pub fn to_bytes(&self, withdrawal_key: &PublicKey) -> [u8; 32] {
-        let address_credentials = |prefix: u8, address: &Address| {
-            let mut bytes = [0_u8; 32];
-            bytes[0] = prefix;
-            bytes[12..].copy_from_slice(&address.0);
-            bytes
-        };
-
         match self {
             Self::Bls => {
                 let mut bytes: [u8; 32] = Sha256::digest(withdrawal_key.as_bytes()).into();

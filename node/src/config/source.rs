@@ -24,6 +24,8 @@ pub struct SourceConfig {
     pub gcp_secrets: Option<GcpSecretsSource>,
     /// A Vault KV v2 engine.
     pub vault_kv: Option<VaultKvSource>,
+    /// The tag of new keys.
+    pub tag: Option<String>,
     /// Time between scans of the directories.
     pub poll_interval: Duration,
     /// Whether to accept key files that other users can read.
@@ -79,6 +81,7 @@ impl Resolver<'_> {
             azure_vault: self.azure_vault(),
             gcp_secrets: self.gcp_secrets(),
             vault_kv: self.vault_kv(),
+            tag: self.get(&section.tag),
             poll_interval: self.get_or_default(&section.poll_interval),
             allow_loose_permissions: self.get_or_default(&section.allow_loose_permissions),
             awaits_history: self.settings.has_slashing_database,

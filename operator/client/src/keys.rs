@@ -35,11 +35,16 @@ pub enum IdleFor {
 }
 
 /// The validators that have not attested lately.
-pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleReport, CallError> {
-    let path = match idle_for {
+pub async fn idle(
+    client: &ClusterClient,
+    idle_for: IdleFor,
+    tag: Option<&str>,
+) -> Result<IdleReport, CallError> {
+    let mut path = match idle_for {
         IdleFor::Epochs(epochs) => format!("{}?epochs={epochs}", path::KEYS_IDLE),
         IdleFor::Seconds(seconds) => format!("{}?seconds={seconds}", path::KEYS_IDLE),
     };
+    path.extend(tag.map(|tag| format!("&tag={tag}")));
     client.get_json(&path, QUICK_TIMEOUT).await?.json()
 }
 
@@ -62,6 +67,8 @@ pub struct ImportTerms<'a> {
     pub doubts_listing: bool,
     /// Whether threshold keys may replace the same keys held whole; see [`SPLIT`].
     pub splits_whole_keys: bool,
+    /// The tag that the keys get.
+    pub tag: Option<&'a str>,
 }
 
 impl ImportTerms<'_> {
@@ -219,6 +226,7 @@ fn import_request<'a>(terms: ImportTerms<'_>) -> ImportKeys<&'a str> {
         accept: terms.accept.iter().copied().collect(),
         justified_epoch: terms.justified_epoch,
         allow_lower_source: terms.allow_lower_source,
+        tag: terms.tag.map(str::to_owned),
         check: Vec::new(),
     }
 }

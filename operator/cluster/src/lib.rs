@@ -8,6 +8,7 @@ pub mod form;
 pub mod health;
 pub mod members;
 pub mod policy;
+pub mod pools;
 pub mod resume;
 
 use std::path::PathBuf;

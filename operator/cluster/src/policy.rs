@@ -1,6 +1,7 @@
 //! Reads a policy document, and gives a new cluster its first one.
 
 use crate::{Notice, Notify};
+use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_base::file::{read as read_file, read_stream};
 use consigner_base::text;
@@ -118,6 +119,25 @@ async fn version_without_policy(node: &ClusterClient) -> Result<Option<u64>, Cal
         // Without a policy an administrator may do everything, so a refusal also means that there is one.
         Err(error) if error.is_forbidden() => Ok(None),
         Err(error) => Err(error),
+    }
+}
+
+/// The cluster's policy and its version, for a change that is based on it.
+pub async fn current(client: &CheckedClient) -> Result<(u64, Policy), Error> {
+    let current = cross_check::read(client, async |node| {
+        let current: CurrentPolicy = node.get(path::POLICY).await?;
+        Ok((current.version, current.policy))
+    });
+    let (version, document) = current.await?.certain()?;
+
+    let document = document.context(
+        "the cluster has no policy to change: apply a document first (docs/reference/access.md#policy)",
+    )?;
+    match Policy::parse(&document) {
+        Ok(policy) => Ok((version, policy)),
+        Err(error) => bail!(
+            "the cluster's policy cannot be read: {error}. Use the version of consigner that the nodes run"
+        ),
     }
 }
 

@@ -113,6 +113,7 @@ pub fn create(dir: &Path, cluster: &NewCluster, warn: Warn<'_>) -> JobResult<Cre
         retired: BTreeSet::new(),
         has_policy: !cluster.no_policy,
         fee_recipients: pinned_fee_recipients(cluster, &network)?,
+        pools: Vec::new(),
         balancer: cluster.balancer.clone(),
         proxy_from: cluster.proxy_from,
         allow: build_ip_allowlist(cluster)?,
@@ -237,15 +238,10 @@ fn add_network(
     Ok((built_in.unwrap_or_else(|| NETWORK_FILE.to_owned()), network))
 }
 
-/// Returns the fee recipients that the initial policy pins. Whoever reaches a sidecar can have a
-/// registration signed, so on a public network the operator must say where builders' payments may go.
+/// Returns the fee recipients that the initial policy pins.
 fn pinned_fee_recipients(cluster: &NewCluster, network: &Network) -> JobResult<BTreeSet<Address>> {
-    if cluster.fee_recipients.is_empty() && !cluster.no_policy && network::is_public(network) {
-        return Err(usage(
-            "a public network needs --fee-recipient. Give `--fee-recipient ADDRESS,...` with the \
-             addresses that your validator clients use, or `--fee-recipient any` to let whoever \
-             reaches a sidecar direct builders' payments to any address",
-        ));
+    if !cluster.no_policy {
+        FeeRecipient::require_choice(&cluster.fee_recipients, network)?;
     }
 
     let pinned = FeeRecipient::pinned(&cluster.fee_recipients)?;

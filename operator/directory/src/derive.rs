@@ -256,7 +256,7 @@ fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>>
         derived.extend(threshold::holder_lists(plan)?);
     }
     if plan.has_policy {
-        derived.insert(texts::POLICY_FILE.to_owned(), texts::policy(plan));
+        derived.insert(texts::POLICY_FILE.to_owned(), texts::policy(plan)?);
     }
 
     derived.insert(

@@ -208,7 +208,7 @@ fn new_node(dir: &Path, new: &NewNode, plan: &Plan) -> JobResult<Node> {
 }
 
 /// A batch with the keys of new principals, and their certificates or requests.
-fn batch_for_new_principals(
+pub(crate) fn batch_for_new_principals(
     plan: &Plan,
     dir: &Path,
     principals: &[Principal],
@@ -226,7 +226,7 @@ fn batch_for_new_principals(
 }
 
 /// Adds the files derived from the new plan, and writes the batch.
-fn write_changes(
+pub(crate) fn write_changes(
     (old_plan, lock): (Plan, File),
     plan: Plan,
     principals: Vec<Principal>,

@@ -3,6 +3,8 @@
 
 use consigner_client::job::{JobResult, usage};
 use consigner_keys::generate;
+use consigner_node::serve::network;
+use consigner_rules::Network;
 use consigner_rules::policy::FEE_RECIPIENTS_MAX;
 use consigner_rules::primitives::Address;
 use std::collections::BTreeSet;
@@ -30,6 +32,19 @@ impl FeeRecipient {
             return Err(refusal(generate::AddressError::Zero.to_string()));
         }
         Ok(Self::Only(address))
+    }
+
+    /// Whoever reaches a sidecar can have a registration signed, so on a public network the operator must say where
+    /// builders' payments may go.
+    pub(crate) fn require_choice(values: &[Self], network: &Network) -> JobResult<()> {
+        if values.is_empty() && network::is_public(network) {
+            return Err(usage(
+                "a public network needs --fee-recipient. Give `--fee-recipient ADDRESS,...` with the \
+                 addresses that your validator clients use, or `--fee-recipient any` to let whoever \
+                 reaches a sidecar direct builders' payments to any address",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the addresses to pin. The set is empty if any address is allowed.

@@ -26,6 +26,7 @@ mod master_key;
 mod migrate;
 pub mod pending;
 pub mod plan;
+pub mod pool;
 pub mod principal;
 pub mod protection;
 mod read;

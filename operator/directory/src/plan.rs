@@ -7,6 +7,7 @@ use consigner_client::job::{JobError, JobResult, failed, usage};
 use consigner_node::config::{FILE_BYTES_MAX, NetworkConfig, values};
 use consigner_node::serve::network;
 use consigner_rules::Network;
+use consigner_rules::policy::Pool;
 use consigner_rules::primitives::Address;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,6 +64,9 @@ pub struct Plan {
     /// The only addresses that the initial policy lets validator clients register. Empty: any.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub fee_recipients: BTreeSet<Address>,
+    /// The pools of `init pool`, which `apply` adds to the policy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pools: Vec<Pool>,
     pub balancer: Host,
     /// The address from which the balancer sends PROXY headers.
     pub proxy_from: Option<IpAddr>,
@@ -287,6 +291,17 @@ impl Plan {
         self.clients
             .iter()
             .filter(|name| !self.retired.contains(*name))
+    }
+
+    /// The pools whose clients are not retired, without their retired tools.
+    pub fn active_pools(&self) -> Vec<Pool> {
+        let is_active = |name: &String| !self.retired.contains(name);
+        let pools = self.pools.iter().filter(|pool| is_active(&pool.client));
+        let without_retired_tool = |pool: &Pool| Pool {
+            tool: pool.tool.clone().filter(is_active),
+            ..pool.clone()
+        };
+        pools.map(without_retired_tool).collect()
     }
 
     /// The active clients whose machines are known.

@@ -21,6 +21,7 @@ use consigner_base::output::shell_path;
 use consigner_base::{bail, pem};
 use consigner_client::job::{JobResult, failed, usage};
 use consigner_net::tls::CertificateInfo;
+use consigner_rules::policy::Pool;
 use consigner_wire::HOLDER_LIST_FILE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -58,6 +59,10 @@ impl<'a> Directory<'a> {
 
     pub const fn has_threshold_keys(&self) -> bool {
         self.plan.has_threshold_keys
+    }
+
+    pub fn pools(&self) -> Vec<Pool> {
+        self.plan.active_pools()
     }
 
     pub fn clients_without_host(&self) -> Vec<&str> {

@@ -5,7 +5,9 @@ use crate::plan::{Node, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN};
 use crate::principal::{API_CRL, PEER_CRL, api_name};
 use consigner_api::ClientPolicy;
 use consigner_base::durable::Mode;
+use consigner_base::error::Result;
 use consigner_base::output::shell_word;
+use consigner_rules::Policy;
 use consigner_rules::primitives::Address;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -307,19 +309,39 @@ pub fn profile(plan: &Plan, admin: &str) -> String {
 
 /// The initial policy. It lets validator clients sign their duties, and lets nobody sign
 /// irreversible messages.
-pub fn policy(plan: &Plan) -> String {
+pub fn policy(plan: &Plan) -> Result<String> {
+    let is_in_pool = |name: &String| {
+        let mut pools = plan.pools.iter();
+        pools.any(|pool| pool.client == *name || pool.tool.as_ref() == Some(name))
+    };
     let clients = plan.active_clients().map(|name| (name, "validator"));
     let admins = plan
         .active_admins()
         .map(|name| (name, plan.role_of_admin(name)));
-    let entries = clients.chain(admins).map(|(name, role)| {
-        format!(
-            "  - {{name: {0}, certificate: {{common-name: {0}}}, roles: [{role}]}}\n",
-            quoted(name)
-        )
-    });
+    let callers = clients.chain(admins).filter(|(name, _)| !is_in_pool(name));
 
-    first_roles(&plan.fee_recipients) + &entries.collect::<String>()
+    let document = first_roles(&plan.fee_recipients);
+    if plan.pools.is_empty() {
+        let entries = callers.map(|(name, role)| {
+            format!(
+                "  - {{name: {0}, certificate: {{common-name: {0}}}, roles: [{role}]}}\n",
+                quoted(name)
+            )
+        });
+        return Ok(document + &entries.collect::<String>());
+    }
+
+    // The callers are not parsed, because a role may be one that the operator has added to the cluster's policy.
+    let mut policy = Policy::parse(&format!("{document}  []\n"))?;
+    for (name, role) in callers {
+        policy.grant(name, role);
+    }
+    policy.confine_to_untagged();
+    for pool in plan.active_pools() {
+        pool.add_to(&mut policy)?;
+    }
+    let notice = document.lines().take_while(|line| line.starts_with('#'));
+    Ok(notice.flat_map(|line| [line, "\n"]).collect::<String>() + &policy.to_yaml())
 }
 
 /// The beginning of every initial policy, up to the entries of its clients.

@@ -54,7 +54,8 @@ fn admits(state: &State, name: &str, request: &SignRequest) -> Result<(), Denied
     };
 
     policy
-        .admit(&caller, request, None)
+        .rights(&caller, state.key_tags())
+        .and_then(|rights| rights.admit(request, None))
         .map(drop)
         .map_err(|denial| Denied(denial.to_string()))
 }

@@ -91,6 +91,8 @@ pub enum Outcome {
     KeySourceNoted,
     /// The holds have taken the command into account.
     HoldsChanged,
+    /// The keys have the requested tag.
+    KeysTagged,
 }
 
 /// Result of a key deletion; matches the statuses of the key manager API.
@@ -243,6 +245,14 @@ pub enum Rejection {
          clocks and retry"
     )]
     CorrectionOutdated,
+    /// An import would change the tag of a key that the cluster holds.
+    #[error(
+        "the cluster has this key already, but not with this tag. `consigner keys tag` changes its tag"
+    )]
+    HeldWithOtherTag,
+    /// No policy could name this tag.
+    #[error("a tag has up to 64 letters, digits and ._-@/")]
+    InvalidTag,
 }
 
 /// An event for the archive, the audit log, the keyrings and the metrics.
@@ -376,5 +386,10 @@ pub enum Change {
         limit: Floor,
         /// The justified epoch, if the operator named it.
         justified: Option<Epoch>,
+    },
+    /// A key's own tag was set or removed.
+    KeyTagged {
+        public_key: PublicKey,
+        tag: Option<String>,
     },
 }

@@ -3,7 +3,7 @@
 
 use super::Command;
 use crate::message::SigningType;
-use crate::policy::{AdminVerb, Grant, Operation, Policy};
+use crate::policy::{AdminVerb, Grant, KeyScope, Operation, Policy, Role};
 use crate::primitives::Root;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +28,9 @@ const RULES_WITH_COMMIT_BOOST: u32 = 5;
 
 /// The first rules version whose nodes can decode a policy that names [`AdminVerb::Backup`].
 pub const RULES_WITH_BACKUP_RIGHT: u32 = 8;
+
+/// The first rules version in which keys have tags of their own, and a role may pin withdrawal credentials.
+pub const RULES_WITH_TAGS: u32 = 8;
 
 /// Maximum number of anchored audit logs. Each node has one, and starts a new one when it loses its
 /// disk.
@@ -88,6 +91,9 @@ impl Command {
     #[must_use]
     pub fn rules_needed(&self) -> u32 {
         match self {
+            Self::SetPolicy { policy, .. } if policy.roles.values().any(needs_rules_with_tags) => {
+                RULES_WITH_TAGS
+            }
             Self::SetPolicy { policy, .. }
                 if names(policy, Operation::Admin(AdminVerb::Backup)) =>
             {
@@ -133,8 +139,13 @@ impl Command {
             | Self::ImportKeyWithFloor { .. } => RULES_WITH_TIMELINE,
             Self::NoteKeySource { .. } => RULES_WITH_KEY_SOURCES,
             Self::SetProtection(_) | Self::ChangeHolds(_) | Self::Pause => RULES_WITH_HOLDS,
+            Self::ImportKeyWithTag { .. } | Self::TagKeys { .. } => RULES_WITH_TAGS,
         }
     }
+}
+
+fn needs_rules_with_tags(role: &Role) -> bool {
+    role.keys == Some(KeyScope::Untagged) || role.withdrawal_credentials.is_some()
 }
 
 fn names(policy: &Policy, operation: Operation) -> bool {

@@ -25,7 +25,7 @@ pub use answer::{Change, KeyDeletion, Outcome, Rejection};
 pub use lifecycle::{
     AUDIT_ANCHORS_MAX, ArchiveCursor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition,
     RULES_WITH_BACKUP_RIGHT, RULES_WITH_HOLDS, RULES_WITH_KEY_SOURCES, RULES_WITH_SHARED_KEYS,
-    RULES_WITH_SPLIT, RULES_WITH_TIMELINE,
+    RULES_WITH_SPLIT, RULES_WITH_TAGS, RULES_WITH_TIMELINE,
 };
 pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};
@@ -187,6 +187,21 @@ pub enum Command {
     ChangeHolds(HoldChange),
     /// Stops a restored cluster until its operator resumes it, because its predecessor still signs.
     Pause,
+    /// [`Command::ImportKeyWithFloor`] for a key that gets this tag as it arrives. Rejected if the cluster
+    /// holds the key with another tag or with none, so that no import takes a key from its pool.
+    ImportKeyWithTag {
+        sealed: SealedKey,
+        history: Option<HistoryImport>,
+        /// As in [`Command::ImportKey`].
+        deletions_seen: u64,
+        floor: Option<Floor>,
+        tag: String,
+    },
+    /// Sets or removes the tag of those of these keys that the cluster holds or has deleted.
+    TagKeys {
+        tag: Option<String>,
+        keys: Vec<PublicKey>,
+    },
 }
 
 /// The recorded head of an audit log.

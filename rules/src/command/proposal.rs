@@ -44,28 +44,45 @@ pub fn remove_data_key(id: [u8; 16]) -> Proposal<bool> {
     }
 }
 
-/// [`Command::ImportKey`], or [`Command::ImportKeyWithFloor`].
+/// [`Command::ImportKey`], [`Command::ImportKeyWithFloor`] or [`Command::ImportKeyWithTag`].
 pub fn import_key(
     sealed: SealedKey,
     history: Option<HistoryImport>,
     floor: Option<Floor>,
     deletions_seen: u64,
+    tag: Option<String>,
 ) -> Proposal<()> {
     let answer = |outcome| matches!(outcome, Outcome::KeyImported { .. }).then_some(());
-    let command = match floor {
-        Some(floor) => Command::ImportKeyWithFloor {
+    let command = match (tag, floor) {
+        (Some(tag), floor) => Command::ImportKeyWithTag {
+            sealed,
+            history,
+            deletions_seen,
+            floor,
+            tag,
+        },
+        (None, Some(floor)) => Command::ImportKeyWithFloor {
             sealed,
             history,
             deletions_seen,
             floor,
         },
-        None => Command::ImportKey {
+        (None, None) => Command::ImportKey {
             sealed,
             history,
             deletions_seen,
         },
     };
     Proposal { command, answer }
+}
+
+/// [`Command::TagKeys`].
+pub fn tag_keys(tag: Option<String>, keys: Vec<PublicKey>) -> Proposal<()> {
+    let answer = |outcome| (outcome == Outcome::KeysTagged).then_some(());
+    Proposal {
+        command: Command::TagKeys { tag, keys },
+        answer,
+    }
 }
 
 /// [`Command::DeleteKey`].

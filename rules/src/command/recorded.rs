@@ -64,6 +64,7 @@ impl Change {
             | Self::HighWatermarkSet(_)
             | Self::PolicyRenewed(_)
             | Self::KeyRemoved(_)
+            | Self::KeyTagged { .. }
             | Self::KeysResealed { .. }
             | Self::DataKeyRemoved(_)
             | Self::TokenAdded { .. }
@@ -116,6 +117,7 @@ impl Change {
             | Self::HighWatermarkSet(_)
             | Self::PolicyRenewed(_)
             | Self::KeyRemoved(_)
+            | Self::KeyTagged { .. }
             | Self::KeysResealed { .. }
             | Self::DataKeyRemoved(_)
             | Self::TokenAdded { .. }

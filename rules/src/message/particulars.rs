@@ -2,13 +2,15 @@
 
 use crate::clock::is_dated_ahead;
 use crate::network::Fork;
-use crate::primitives::{Address, Epoch, Slot};
+use crate::primitives::{Address, Epoch, Root, Slot};
 
 /// Details checked on admission, besides the request's type and key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RequestDetails {
     /// The fee recipient, for types in which a proposer names one.
     pub fee_recipient: Option<Address>,
+    /// Where a deposit's stake can be withdrawn to.
+    pub withdrawal_credentials: Option<Root>,
     /// The message's slot or epoch, for types that have one.
     pub moment: Option<Moment>,
     /// The date of a registration, in seconds since the Unix epoch.

@@ -96,6 +96,11 @@ impl Message {
         self
     }
 
+    pub(super) const fn with_withdrawal_credentials(mut self, credentials: Root) -> Self {
+        self.particulars.withdrawal_credentials = Some(credentials);
+        self
+    }
+
     /// Sets the proposer's fee recipient.
     pub(super) const fn with_fee_recipient(mut self, fee_recipient: Address) -> Self {
         self.particulars.fee_recipient = Some(fee_recipient);

@@ -7,9 +7,11 @@
 use super::caller::{Caller, CertificateNames, Claims};
 use super::model::{CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
 use super::operation::Operation;
-use crate::message::SignRequest;
-use crate::primitives::{Address, PublicKey, Slot};
+use super::tags::KeyTags;
+use crate::message::{RequestDetails, SignRequest, SigningType};
+use crate::primitives::{Address, PublicKey, Root, Slot};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 /// A granted request, with the client and role that grant it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +55,11 @@ pub enum Denial {
         /// The fee recipient in the message.
         fee_recipient: Address,
     },
+    /// Roles of the client may sign deposits with the key, but not to these credentials.
+    #[error(
+        "the policy does not allow {client} to sign deposits to the withdrawal credentials {credentials}"
+    )]
+    WithdrawalCredentials { client: String, credentials: Root },
     /// The message is too far ahead of the clock.
     #[error("slot {asked} is more than {bound} slots ahead of the clock, which is at slot {now}")]
     TooFarAhead {
@@ -74,6 +81,7 @@ pub enum Denial {
 #[derive(Debug, Clone)]
 pub struct Rights<'p> {
     policy: &'p Policy,
+    tags: &'p KeyTags,
     granted_roles: Vec<GrantedRole<'p>>,
     client: Cow<'p, str>,
     rate: Option<Rate>,
@@ -88,39 +96,21 @@ struct GrantedRole<'p> {
 }
 
 impl Policy {
-    /// Checks that a caller may perform an operation with `key`.
-    ///
-    /// Without a key, it is enough that the operation is allowed for some key or involves none.
-    pub fn decide(
-        &self,
-        caller: &Caller<'_>,
-        operation: Operation,
-        key: Option<&PublicKey>,
-    ) -> Result<Permission, Denial> {
-        self.rights(caller)?.decide(operation, key)
-    }
-
-    /// Checks a sign request's key, type, fee recipient and distance ahead of the clock. `now` is
-    /// the current slot, if the node knows the genesis time.
-    pub fn admit(
-        &self,
-        caller: &Caller<'_>,
-        request: &SignRequest,
-        now: Option<Slot>,
-    ) -> Result<Permission, Denial> {
-        self.rights(caller)?.admit(request, now)
-    }
-
     /// The name and rate limit of the first client that the caller matches, or else of the caller's
     /// token.
     #[must_use]
     pub fn identify(&self, caller: &Caller<'_>) -> Option<(String, Option<Rate>)> {
-        let rights = self.rights(caller).ok()?;
+        let no_tags = KeyTags::default();
+        let rights = self.rights(caller, &no_tags).ok()?;
         Some((rights.client.into_owned(), rights.rate))
     }
 
     /// Resolves a caller's rights, or fails with [`Denial::UnknownCaller`].
-    pub fn rights<'p>(&'p self, caller: &Caller<'_>) -> Result<Rights<'p>, Denial> {
+    pub fn rights<'p>(
+        &'p self,
+        caller: &Caller<'_>,
+        tags: &'p KeyTags,
+    ) -> Result<Rights<'p>, Denial> {
         let clients = self
             .clients
             .iter()
@@ -159,6 +149,7 @@ impl Policy {
         match first_match {
             Some((client, rate)) => Ok(Rights {
                 policy: self,
+                tags,
                 granted_roles,
                 client,
                 rate,
@@ -183,7 +174,9 @@ impl Rights<'_> {
         self.rate
     }
 
-    /// See [`Policy::decide`].
+    /// Checks that the caller may perform an operation with `key`.
+    ///
+    /// Without a key, it is enough that a role has the operation.
     pub fn decide(
         &self,
         operation: Operation,
@@ -209,25 +202,78 @@ impl Rights<'_> {
             .is_ok_and(|mut granting_roles| granting_roles.next().is_some())
     }
 
-    /// See [`Policy::admit`].
+    /// Whether the caller may perform the operation with every key whose own tag is `tag`.
+    #[must_use]
+    pub fn allows_tag(&self, operation: Operation, tag: Option<&str>) -> bool {
+        self.roles_with(operation).any(|role| role.covers_tag(tag))
+    }
+
+    /// Whether the caller may perform the operation with every key, now and later.
+    #[must_use]
+    pub fn covers_all(&self, operation: Operation) -> bool {
+        self.roles_with(operation).any(Role::covers_all)
+    }
+
+    /// The tags that the caller's roles with this operation name.
+    #[must_use]
+    pub fn tags(&self, operation: Operation) -> BTreeSet<String> {
+        let roles = self.roles_with(operation);
+        roles.flat_map(Role::tags).cloned().collect()
+    }
+
+    /// Whether the caller may do all that `other` allows with this operation: with as many keys, now and
+    /// later, and with as many fee recipients and withdrawal credentials.
+    #[must_use]
+    pub fn includes(&self, other: &Role, operation: Operation) -> bool {
+        let own = || {
+            self.roles_with(operation)
+                .filter(|role| role.pins_no_more_than(other, operation))
+        };
+        let has_tag = |tag| own().any(|role| role.covers_tag(tag));
+        let has_key = |key| own().any(|role| role.covers_key(self.policy, self.tags, key));
+        match &other.keys {
+            None | Some(KeyScope::All) => own().any(Role::covers_all),
+            Some(KeyScope::Untagged) => has_tag(None),
+            Some(KeyScope::Tags(tags)) => tags.iter().all(|tag| has_tag(Some(tag))),
+            Some(KeyScope::Keys(keys)) => keys.iter().all(has_key),
+        }
+    }
+
+    /// Checks a sign request's key, type, fee recipient, withdrawal credentials and distance ahead of the
+    /// clock. `now` is the current slot, if the node knows the genesis time.
     pub fn admit(&self, request: &SignRequest, now: Option<Slot>) -> Result<Permission, Denial> {
         let operation = Operation::Sign(request.signing_type);
-        let permission = self.decide(operation, Some(&request.public_key))?;
-
-        let permission = match (
-            request.signing_type.names_fee_recipient(),
-            request.particulars.fee_recipient,
-        ) {
-            (true, Some(fee_recipient)) => self
-                .roles_granting(operation, Some(&request.public_key))?
-                .find(|granted| granted.role.allows_fee_recipient(&fee_recipient))
-                .map(GrantedRole::permission)
-                .ok_or(Denial::FeeRecipient {
-                    client: permission.client,
-                    fee_recipient,
-                })?,
-            (true, None) | (false, _) => permission,
+        let key = Some(&request.public_key);
+        let mut permission = self.decide(operation, key)?;
+        let first_role = |allows: &dyn Fn(&Role) -> bool| {
+            let mut roles = self.roles_granting(operation, key).ok()?;
+            let found = roles.find(|granted| allows(granted.role));
+            found.map(GrantedRole::permission)
         };
+
+        let RequestDetails {
+            fee_recipient,
+            withdrawal_credentials,
+            ..
+        } = request.particulars;
+        if let Some(fee_recipient) =
+            fee_recipient.filter(|_| request.signing_type.names_fee_recipient())
+        {
+            let allowed =
+                first_role(&|role| pin_allows(role.fee_recipients.as_ref(), &fee_recipient));
+            permission = allowed.ok_or(Denial::FeeRecipient {
+                client: permission.client,
+                fee_recipient,
+            })?;
+        }
+        if let Some(credentials) = withdrawal_credentials {
+            let allowed =
+                first_role(&|role| pin_allows(role.withdrawal_credentials.as_ref(), &credentials));
+            permission = allowed.ok_or(Denial::WithdrawalCredentials {
+                client: permission.client,
+                credentials,
+            })?;
+        }
 
         self.check_future_slots(request, now)?;
         Ok(permission)
@@ -278,7 +324,14 @@ impl Rights<'_> {
             return Err(self.not_granted(operation));
         }
 
-        Ok(granting_roles.filter(move |granted| granted.role.covers_key(self.policy, key)))
+        Ok(granting_roles.filter(move |granted| {
+            key.is_none_or(|key| granted.role.covers_key(self.policy, self.tags, key))
+        }))
+    }
+
+    fn roles_with(&self, operation: Operation) -> impl Iterator<Item = &Role> {
+        let roles = self.granted_roles.iter().map(|granted| granted.role);
+        roles.filter(move |role| role.grants(operation))
     }
 
     fn not_granted(&self, operation: Operation) -> Denial {
@@ -308,24 +361,29 @@ impl Role {
             .any(|grant| grant.includes(operation) || (is_listing && grant.signs()))
     }
 
-    /// Whether the role covers this key, or any key if none is given.
-    fn covers_key(&self, policy: &Policy, key: Option<&PublicKey>) -> bool {
-        match (&self.keys, key) {
-            (None | Some(KeyScope::All), _) => true,
-            (Some(KeyScope::Keys(keys)), Some(key)) => keys.contains(key),
-            (Some(KeyScope::Keys(keys)), None) => !keys.is_empty(),
-            (Some(KeyScope::Tags(tags)), key) => {
-                let mut key_sets = tags.iter().filter_map(|tag| policy.tags.get(tag));
-                key_sets.any(|keys| key.map_or(!keys.is_empty(), |key| keys.contains(key)))
-            }
+    /// Whether this role lets the operation name whatever `other` does.
+    fn pins_no_more_than(&self, other: &Self, operation: Operation) -> bool {
+        let Operation::Sign(signing_type) = operation else {
+            return true;
+        };
+        if signing_type == SigningType::Deposit {
+            return pin_includes(
+                self.withdrawal_credentials.as_ref(),
+                other.withdrawal_credentials.as_ref(),
+            );
         }
+        !signing_type.names_fee_recipient()
+            || pin_includes(self.fee_recipients.as_ref(), other.fee_recipients.as_ref())
     }
+}
 
-    fn allows_fee_recipient(&self, fee_recipient: &Address) -> bool {
-        self.fee_recipients
-            .as_ref()
-            .is_none_or(|allowed| allowed.contains(fee_recipient))
-    }
+/// A role that pins nothing allows any value.
+fn pin_allows<T: Ord>(pinned: Option<&BTreeSet<T>>, value: &T) -> bool {
+    pinned.is_none_or(|allowed| allowed.contains(value))
+}
+
+fn pin_includes<T: Ord>(pinned: Option<&BTreeSet<T>>, other: Option<&BTreeSet<T>>) -> bool {
+    pinned.is_none_or(|allowed| other.is_some_and(|other| other.is_subset(allowed)))
 }
 
 impl PolicyClient {

@@ -183,12 +183,19 @@ fn describe_role(role: &Role) -> String {
             abbreviated_list(recipients.iter())
         ));
     }
+    if let Some(credentials) = &role.withdrawal_credentials {
+        text.push_str(&format!(
+            "; withdrawal credentials {}",
+            abbreviated_list(credentials.iter())
+        ));
+    }
     text
 }
 
 fn describe_scope(scope: &KeyScope) -> String {
     match scope {
         KeyScope::All => "all".to_owned(),
+        KeyScope::Untagged => "untagged".to_owned(),
         KeyScope::Keys(keys) => format!("{} by name", keys.len()),
         KeyScope::Tags(tags) => format!("of tags {}", abbreviated_list(tags.iter())),
     }
@@ -222,17 +229,30 @@ fn role_changes(old: &Role, new: &Role) -> Vec<String> {
         (_, _) => {}
     }
 
-    match (&old.fee_recipients, &new.fee_recipients) {
-        (Some(old), Some(new)) => changes.extend(describe_set_changes("fee recipients", old, new)),
-        (None, Some(new)) => changes.push(format!(
-            "fee recipients any -> {}",
-            abbreviated_list(new.iter())
-        )),
-        (Some(_), None) => changes.push("fee recipients any".to_owned()),
-        (None, None) => {}
-    }
-
+    changes.extend(pin_changes(
+        "fee recipients",
+        old.fee_recipients.as_ref(),
+        new.fee_recipients.as_ref(),
+    ));
+    changes.extend(pin_changes(
+        "withdrawal credentials",
+        old.withdrawal_credentials.as_ref(),
+        new.withdrawal_credentials.as_ref(),
+    ));
     changes
+}
+
+fn pin_changes<T: Ord + Display>(
+    name: &str,
+    old: Option<&BTreeSet<T>>,
+    new: Option<&BTreeSet<T>>,
+) -> Vec<String> {
+    match (old, new) {
+        (Some(old), Some(new)) => describe_set_changes(name, old, new),
+        (None, Some(new)) => vec![format!("{name} any -> {}", abbreviated_list(new.iter()))],
+        (Some(_), None) => vec![format!("{name} any")],
+        (None, None) => Vec::new(),
+    }
 }
 
 fn describe_client(client: &PolicyClient) -> String {

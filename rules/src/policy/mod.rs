@@ -10,6 +10,7 @@
 //! | `model` | the policy itself |
 //! | `caller` | verified credentials |
 //! | `token` | stored bearer tokens |
+//! | `tags`, `pool` | the keys of a tag, and the entries that a pool consists of |
 //! | `decide` | access decisions |
 //! | `diff`, `warnings` | changes between policies, and likely mistakes |
 //! | `document` | YAML parsing and writing |
@@ -20,6 +21,8 @@ mod diff;
 mod document;
 mod model;
 mod operation;
+mod pool;
+mod tags;
 mod token;
 mod warnings;
 
@@ -32,4 +35,6 @@ pub use model::{
     Role,
 };
 pub use operation::{AdminVerb, Grant, KeyManagerVerb, Operation};
+pub use pool::{EXITS_ROLE, Pool, RoleTaken};
+pub use tags::KeyTags;
 pub use token::{BadToken, TOKENS_MAX, TokenRecord, is_valid_name};

@@ -1,7 +1,7 @@
 //! The policy as stored in the log: plain values in a fixed order.
 
 use super::operation::{Grant, Operation};
-use crate::primitives::{Address, PublicKey};
+use crate::primitives::{Address, PublicKey, Root};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ pub struct Policy {
     /// How many slots ahead of the clock a message may be. An admission check only; safety does not
     /// depend on it.
     pub future_slots: Option<u64>,
-    /// Named sets of keys.
+    /// The tags, each with the keys that belong to it whatever their own tag.
     pub tags: BTreeMap<String, BTreeSet<PublicKey>>,
     /// Named sets of rights.
     pub roles: BTreeMap<String, Role>,
@@ -33,11 +33,7 @@ impl Policy {
     #[must_use]
     pub fn grants(&self, roles: &BTreeSet<String>, operation: Operation) -> bool {
         let mut known_roles = roles.iter().filter_map(|role| self.roles.get(role));
-        known_roles.any(|role| {
-            role.operations
-                .iter()
-                .any(|grant| grant.includes(operation))
-        })
+        known_roles.any(|role| role.includes(operation))
     }
 }
 
@@ -83,6 +79,20 @@ pub struct Role {
     pub operations: BTreeSet<Grant>,
     /// The only fee recipients that registrations and proposer preferences of this role may name.
     pub fee_recipients: Option<BTreeSet<Address>>,
+    /// The only withdrawal credentials that deposits of this role may name. Left out if it is not set, so
+    /// that the role is encoded as under rules 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withdrawal_credentials: Option<BTreeSet<Root>>,
+}
+
+impl Role {
+    /// Whether one of its `operations` includes this one, ignoring keys.
+    #[must_use]
+    pub fn includes(&self, operation: Operation) -> bool {
+        self.operations
+            .iter()
+            .any(|grant| grant.includes(operation))
+    }
 }
 
 /// A set of keys.
@@ -94,6 +104,8 @@ pub enum KeyScope {
     Keys(BTreeSet<PublicKey>),
     /// The keys of these tags.
     Tags(BTreeSet<String>),
+    /// The keys that have no tag of their own.
+    Untagged,
 }
 
 /// A client entry. A caller that matches all of its credentials gets its roles.
@@ -107,6 +119,16 @@ pub struct PolicyClient {
     pub jwt: Option<JwtMatch>,
     pub roles: BTreeSet<String>,
     pub rate: Option<Rate>,
+}
+
+impl PolicyClient {
+    /// Whether this is the entry's name, or the common name that it requires.
+    #[must_use]
+    pub fn has_name(&self, name: &str) -> bool {
+        let certificate = self.certificate.as_ref();
+        self.name == name
+            || certificate.and_then(|certificate| certificate.common_name.as_deref()) == Some(name)
+    }
 }
 
 /// Conditions on a certificate, all of which must hold. Names are compared in full; there are no

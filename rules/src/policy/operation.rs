@@ -184,6 +184,12 @@ impl Grant {
         }
     }
 
+    /// Whether the grant allows any call of the admin API.
+    #[must_use]
+    pub const fn administers(self) -> bool {
+        matches!(self, Self::AnyAdmin | Self::One(Operation::Admin(_)))
+    }
+
     /// Whether the grant allows any signature.
     #[must_use]
     pub const fn signs(self) -> bool {

@@ -22,11 +22,10 @@ impl Policy {
                     "role {name} is not assigned to any client; only tokens can have it"
                 ));
             }
-            warnings.extend(self.role_warnings(name, role));
+            warnings.extend(Self::role_warnings(name, role));
         }
 
-        let used_tags: BTreeSet<&String> =
-            self.roles.values().filter_map(key_tags).flatten().collect();
+        let used_tags: BTreeSet<&String> = self.roles.values().flat_map(Role::tags).collect();
         let unused = self.tags.keys().filter(|tag| !used_tags.contains(tag));
         warnings.extend(unused.map(|tag| format!("tag {tag} is not used by any role")));
 
@@ -41,13 +40,9 @@ impl Policy {
         warnings
     }
 
-    fn role_warnings(&self, name: &str, role: &Role) -> Vec<String> {
+    fn role_warnings(name: &str, role: &Role) -> Vec<String> {
         let mut warnings = Vec::new();
-        let grants = |operation: Operation| {
-            role.operations
-                .iter()
-                .any(|grant| grant.includes(operation))
-        };
+        let grants = |operation| role.includes(operation);
 
         let may_register = grants(Operation::Sign(SigningType::ValidatorRegistration));
         if may_register && role.fee_recipients.is_none() {
@@ -68,13 +63,17 @@ impl Policy {
             ));
         }
 
-        let empty_tags = key_tags(role)
-            .into_iter()
-            .flatten()
-            .filter(|tag| self.tags.get(*tag).is_none_or(BTreeSet::is_empty));
-        warnings.extend(
-            empty_tags.map(|tag| format!("role {name} refers to tag {tag}, which has no keys")),
-        );
+        if role.withdrawal_credentials.is_some() && !grants(Operation::Sign(SigningType::Deposit)) {
+            warnings.push(format!(
+                "role {name} has withdrawal-credentials, but may sign no deposit"
+            ));
+        }
+
+        if !role.covers_all() && grants(Operation::Admin(AdminVerb::PolicyWrite)) {
+            warnings.push(format!(
+                "role {name} covers only some keys, but can lift that limit with admin.policy-write"
+            ));
+        }
 
         warnings
     }
@@ -101,18 +100,6 @@ impl Role {
         let mut kinds = SigningType::ALL
             .iter()
             .filter(|kind| kind.names_fee_recipient());
-        kinds.any(|kind| {
-            let operation = Operation::Sign(*kind);
-            self.operations
-                .iter()
-                .any(|grant| grant.includes(operation))
-        })
-    }
-}
-
-fn key_tags(role: &Role) -> Option<&BTreeSet<String>> {
-    match &role.keys {
-        Some(KeyScope::Tags(tags)) => Some(tags),
-        Some(KeyScope::All | KeyScope::Keys(_)) | None => None,
+        kinds.any(|kind| self.includes(Operation::Sign(*kind)))
     }
 }

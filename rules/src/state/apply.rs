@@ -139,6 +139,16 @@ impl BatchApplier<'_> {
             Command::SetProtection(is_on) => self.set_protection(*is_on),
             Command::ChangeHolds(change) => self.change_holds(change),
             Command::Pause => self.pause(),
+            Command::ImportKeyWithTag {
+                sealed,
+                history,
+                deletions_seen,
+                floor,
+                tag,
+            } => self.import_with_tag(sealed.public_key, tag, |applier| {
+                applier.import_key(sealed, history.as_ref(), *floor, *deletions_seen)
+            }),
+            Command::TagKeys { tag, keys } => self.tag_keys(tag.as_deref(), keys),
         }
     }
 

@@ -54,7 +54,7 @@ impl State {
 
     /// Builds the state of a new cluster that keeps the old one's signing history.
     ///
-    /// Keeps histories, deletion counts, key sources, the high watermark and the policy. Drops bearer
+    /// Keeps histories, deletion counts, key sources, tags, the high watermark and the policy. Drops bearer
     /// tokens, join tokens, node records, positions and audit anchors. Also drops the archive cursor, which
     /// belongs to the old cluster id, and the instance id, since the old cluster may still run.
     /// Admissions under the old policy version become stale. Keys not in `input` are dropped, and
@@ -97,6 +97,7 @@ impl State {
                 .collect(),
             validators: self.validators.into_iter().map(without_key).collect(),
             key_sources: self.key_sources,
+            key_tags: self.key_tags,
             policy: self.policy,
             floor: Some(RestoreFloor::Awaited),
             timeline: Timeline::of_new_cluster(),

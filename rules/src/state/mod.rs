@@ -16,6 +16,7 @@ mod nodes;
 mod outlook;
 mod records;
 mod rules;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -30,7 +31,7 @@ use crate::hold::Hold;
 use crate::hold::KeyKind;
 use crate::hold::outage::{EarlyVotes, Outage};
 use crate::key_sources::KeySources;
-use crate::policy::{Policy, TokenRecord};
+use crate::policy::{KeyTags, Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
 use crate::slashing::{ActiveFloor, History};
 use crate::timeline::Timeline;
@@ -54,6 +55,8 @@ pub struct State {
     data_keys: BTreeMap<[u8; 16], DataKey>,
     validators: BTreeMap<PublicKey, Validator>,
     key_sources: BTreeMap<PublicKey, KeySources>,
+    /// Shared with the calls that filter many keys outside the state's lock.
+    key_tags: Arc<KeyTags>,
     /// How many keys are sealed under each data key. Derived from the records and kept up to date,
     /// so that health probes need not iterate over all validators.
     key_counts: BTreeMap<[u8; 16], u64>,

@@ -17,6 +17,7 @@
 //! | `o` + public key | [`Hold`] |
 //! | `p` | [`StoredPolicy`] |
 //! | `q` + node id | [`NodePosition`] |
+//! | `r` + public key | the key's own tag |
 //! | `s` + public key | [`KeySources`] |
 //! | `t` + token id | [`TokenRecord`] |
 //! | `u` | nothing; it marks a cluster that has paused beside its predecessor |
@@ -25,7 +26,7 @@
 //! | `x` + public key | how often the key was deleted, if it was |
 //!
 //! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and
-//! `q` came with rules version 2, `m` with 3, `i` with 4, `g` and `l` with 5, `o`, `s` and `u` to `w` with 8.
+//! `q` came with rules version 2, `m` with 3, `i` with 4, `g` and `l` with 5, `o`, `r`, `s` and `u` to `w` with 8.
 //! A new kind of record needs a new version of the rules, and a kind never changes its form.
 
 use super::digest::Digest;
@@ -60,6 +61,7 @@ const NODE: u8 = b'n';
 const HOLD: u8 = b'o';
 const POLICY: u8 = b'p';
 const POSITION: u8 = b'q';
+const TAG: u8 = b'r';
 const KEY_SOURCES: u8 = b's';
 const TOKEN: u8 = b't';
 pub(super) const MET_PREDECESSOR: u8 = b'u';
@@ -210,6 +212,13 @@ pub(super) fn key_sources_record(public_key: &PublicKey, sources: &KeySources) -
     }
 }
 
+pub(super) fn tag_record(public_key: &PublicKey, tag: &str) -> Record {
+    Record {
+        key: record_key(TAG, public_key.as_bytes()),
+        value: codec::encode(&tag),
+    }
+}
+
 pub(super) fn join_token_record(token: &JoinToken) -> Record {
     Record {
         key: record_key(JOIN_TOKEN, &token.id),
@@ -278,6 +287,7 @@ impl State {
             .key_sources
             .iter()
             .map(|(public_key, sources)| key_sources_record(public_key, sources));
+        let tags = self.key_tags.iter().map(|(key, tag)| tag_record(key, tag));
 
         let policy = self.policy.as_ref().map(policy_record);
         let tokens = self.tokens.values().map(|token| token_record(token));
@@ -293,6 +303,7 @@ impl State {
             .chain(data_keys)
             .chain(validators)
             .chain(key_sources)
+            .chain(tags)
             .chain(access)
             .chain(self.lifecycle_records())
     }
@@ -422,6 +433,10 @@ impl State {
             (KEY_SOURCES, PublicKey::LENGTH) => {
                 self.key_sources
                     .insert(decode_public_key(id)?, decode_value(*kind, value)?);
+            }
+            (TAG, PublicKey::LENGTH) => {
+                let tag: String = decode_value(*kind, value)?;
+                Arc::make_mut(&mut self.key_tags).set(decode_public_key(id)?, Some(&tag));
             }
             (TIMELINE, 0) => self.timeline = decode_value(*kind, value)?,
             (POLICY, 0) => self.policy = Some(decode_value(*kind, value)?),

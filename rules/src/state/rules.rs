@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// | 5 | the ceiling, the gap rule, and floors beside the histories |
 /// | 6 | no signature and no floor before genesis; a pause after any long silence |
 /// | 7 | threshold keys |
-/// | 8 | the right to take backups; a threshold key replaces the whole key; keys without a source are withheld; holds |
+/// | 8 | the right to back up; a threshold key replaces the whole key; keys without a source are withheld; holds; tags |
 pub const RULES_VERSION: u32 = 8;
 
 static SIMULATES_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);

@@ -1152,3 +1152,56 @@ fn the_commands_and_the_records_of_holds_are_pinned() {
         ["01c0"; 2]
     );
 }
+
+#[test]
+fn tags_and_pinned_withdrawal_credentials() {
+    let key_bytes = hex::encode(&codec::encode(&key(1))[1..]);
+    let sealed = SealedKey::shared(key(1));
+    let sealed_bytes = hex::encode(&codec::encode(&sealed)[1..]);
+    let import = Command::ImportKeyWithTag {
+        sealed,
+        history: None,
+        deletions_seen: 0,
+        floor: None,
+        tag: "a".to_owned(),
+    };
+    let expected = fields(&[&sealed_bytes, "c0", "00", "c0", &text("a")]);
+    assert_bytes(&import, &variant("ImportKeyWithTag", &expected));
+
+    let removal = Command::TagKeys {
+        tag: None,
+        keys: vec![key(1)],
+    };
+    let expected = fields(&["c0", &fields(&[&key_bytes])]);
+    assert_bytes(&removal, &variant("TagKeys", &expected));
+
+    let mut state = State::default();
+    let applied = state.apply(&batch(vec![
+        Command::Initialise(identity().0),
+        Command::RaiseRules { version: 8 },
+        import,
+    ]));
+    let expected = fields(&[&key_bytes, &text("a")]);
+    assert_bytes(
+        applied.changes.last().unwrap(),
+        &variant("KeyTagged", &expected),
+    );
+    assert_eq!(
+        records(&state)[&name('r', &"01".repeat(48))],
+        format!("01{}", text("a"))
+    );
+
+    let document = format!(
+        "version: 1\nroles: {{a: {{keys: untagged, operations: [DEPOSIT], withdrawal-credentials: ['{}']}}}}",
+        consigner_rules::Root([2; 32])
+    );
+    let policy = Policy::parse(&document).unwrap();
+    let credentials = fields(&[&format!("c420{}", "02".repeat(32))]);
+    let expected = fields(&[
+        &text("Untagged"),
+        &fields(&[&text("DEPOSIT")]),
+        "c0",
+        &credentials,
+    ]);
+    assert_bytes(&policy.roles["a"], &expected);
+}

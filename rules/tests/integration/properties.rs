@@ -163,6 +163,7 @@ fn access() -> impl Strategy<Value = Command> {
         keys: Some(KeyScope::All),
         operations: [Grant::Duties].into(),
         fee_recipients: None,
+        withdrawal_credentials: None,
     };
     let policies =
         vec(prop::sample::select(vec!["a", "b", "c"]), 0..3).prop_map(move |names| Policy {

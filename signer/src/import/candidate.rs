@@ -18,6 +18,8 @@ pub struct ImportCandidate {
     /// How often the key had been deleted when its import began. After a further deletion it stays
     /// deleted.
     pub(super) deletions_seen: u64,
+    /// The tag that the key gets. Without one, a deleted key returns with the tag that it had.
+    pub(super) tag: Option<String>,
 }
 
 impl ImportCandidate {
@@ -32,6 +34,7 @@ impl ImportCandidate {
             justified: None,
             is_signer_stopped: false,
             deletions_seen: 0,
+            tag: None,
         }
     }
 
@@ -40,6 +43,11 @@ impl ImportCandidate {
     pub const fn returning(mut self, deletions: u64) -> Self {
         self.deletions_seen = deletions;
         self
+    }
+
+    #[must_use]
+    pub fn with_tag(self, tag: Option<String>) -> Self {
+        Self { tag, ..self }
     }
 
     #[must_use]

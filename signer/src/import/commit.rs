@@ -184,6 +184,7 @@ async fn seal_and_propose(
             candidate.history.clone(),
             floor,
             candidate.deletions_seen,
+            candidate.tag.clone(),
         )
     };
     let sealed_ok = batch

@@ -354,6 +354,7 @@ impl Screening<'_> {
             justified: import.protection.justified,
             is_signer_stopped: import.protection.is_signer_stopped,
             deletions_seen: import.deletions.of(&public_key),
+            tag: None,
         })
     }
 }

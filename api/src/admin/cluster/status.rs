@@ -4,16 +4,18 @@
 use crate::admission::Admin;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::overview::{Document, gather};
+use crate::overview::{Document, gather, hide_seen_keys};
 use consigner_signer::HOLDER_DEADLINE;
 use consigner_wire::ClusterStatus;
 
 pub(crate) async fn get(admin: Admin) -> Json<ClusterStatus> {
     let cluster = &admin.app.cluster;
-    Json(ClusterStatus::new(
+    let mut status = ClusterStatus::new(
         cluster.node_id(),
         cluster.cluster_status_within(HOLDER_DEADLINE).await,
-    ))
+    );
+    hide_seen_keys(&admin, &mut status);
+    Json(status)
 }
 
 pub(crate) async fn overview(admin: Admin) -> Result<Json<Document>, ApiError> {

@@ -98,13 +98,15 @@ fn evaluate(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiErr
         ));
     };
 
-    let decision = policy
-        .decide(&caller, *operation, key.as_ref())
+    let rights = policy.rights(&caller, state.key_tags());
+    let decision = rights
+        .clone()
+        .and_then(|rights| rights.decide(*operation, key.as_ref()))
         .map_err(|denial| denial.to_string());
 
     // A query without a key asks about every validator of the cluster.
     let covers_requested_keys = key.is_some()
-        || policy.rights(&caller).is_ok_and(|rights| {
+        || rights.is_ok_and(|rights| {
             state
                 .validators()
                 .all(|(key, _)| rights.allows_key(*operation, key))

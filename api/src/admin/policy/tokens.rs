@@ -16,8 +16,8 @@ use crate::json::Json;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::time::now_ms;
-use consigner_rules::policy::{AdminVerb, KeyScope, Operation, Policy, Role, TokenRecord};
-use consigner_rules::{PublicKey, State as Agreed};
+use consigner_rules::State as Agreed;
+use consigner_rules::policy::{AdminVerb, Operation, Policy, Role, TokenRecord};
 use consigner_signer::waits::wait_until_applied;
 use consigner_wire::{
     CreateToken, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, TokenText,
@@ -149,57 +149,43 @@ fn check_may_grant(
     Ok(state.cluster().policy_version)
 }
 
-/// Checks that the caller itself holds every operation of a role, on every key of the role.
+/// Checks that the caller itself holds every operation of a role, as widely as the role does.
 fn check_holds_role(
     authorizer: &Authorizer<'_>,
     state: &Agreed,
-    policy: &Policy,
+    policy: &Arc<Policy>,
     role: &Role,
 ) -> Result<(), ApiError> {
-    let keys = keys_to_check(policy, role);
-    let granted_operations = Operation::all().filter(|candidate| {
-        role.operations
-            .iter()
-            .any(|grant| grant.includes(*candidate))
-    });
-
-    for operation in granted_operations {
-        let operation_keys: &[PublicKey] = match operation {
-            Operation::Sign(_) | Operation::ListKeys => &keys,
-            Operation::KeyManager(_) | Operation::Admin(_) => &[],
+    for operation in Operation::all().filter(|operation| role.includes(*operation)) {
+        let lacking = |reason: &str| {
+            ApiError::Forbidden(format!(
+                "a token cannot be granted {operation}, because its creator lacks that \
+                 permission: {reason}"
+            ))
         };
+        let permission = authorizer.may(state, operation, None);
+        permission.map_err(|reason| lacking(&reason))?;
 
-        let without_key = authorizer.may(state, operation, None);
-        let per_key = operation_keys
-            .iter()
-            .map(|key| authorizer.may(state, operation, Some(key)));
-        std::iter::once(without_key)
-            .chain(per_key)
-            .try_for_each(|decision| decision.map(drop))
-            .map_err(|reason| {
-                ApiError::Forbidden(format!(
-                    "a token cannot be granted {operation}, because its creator lacks that \
-                     permission: {reason}"
-                ))
-            })?;
+        let rights = authorizer.rights(policy, state.key_tags(), operation);
+        if reaches_keys(operation) && !rights.is_some_and(|rights| rights.includes(role, operation))
+        {
+            return Err(lacking(
+                "the role has keys, fee recipients or withdrawal credentials that the creator has not",
+            ));
+        }
     }
 
     Ok(())
 }
 
-/// The keys to check for a role. "All keys" is represented by a key that no validator has, because
-/// only a caller with access to all keys may use that key.
-fn keys_to_check(policy: &Policy, role: &Role) -> Vec<PublicKey> {
-    match &role.keys {
-        None | Some(KeyScope::All) => vec![PublicKey([0; 48])],
-        Some(KeyScope::Keys(keys)) => keys.iter().copied().collect(),
-        Some(KeyScope::Tags(tags)) => tags
-            .iter()
-            .filter_map(|tag| policy.tags.get(tag))
-            .flatten()
-            .copied()
-            .collect(),
-    }
+/// A role such as `viewer` covers all keys only because its operations reach none.
+const fn reaches_keys(operation: Operation) -> bool {
+    !matches!(
+        operation,
+        Operation::Admin(
+            AdminVerb::Status | AdminVerb::Reload | AdminVerb::Audit | AdminVerb::Tokens
+        )
+    )
 }
 
 fn generate_token(params: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiError> {
@@ -241,7 +227,10 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
     let id = parse_revoke(&read_body(request, BodyLimits::SMALL, None).await?)?;
     admin.recheck_authorization().await?;
 
-    let revocable = admin.app.cluster.read(|state| check_may_revoke(state, &id));
+    let revocable = admin
+        .app
+        .cluster
+        .read(|state| check_may_revoke(&admin.authorizer(), state, &id));
     revocable.inspect_err(|error| record_refusal(&admin, audit::Operation::TokenRevoke, error))?;
 
     let existing = admin.app.cluster.read(|state| state.token(&id).cloned());
@@ -295,12 +284,31 @@ pub(crate) fn parse_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError
     })
 }
 
-/// Refuses a revocation that would leave nobody able to change the policy, or only tokens that
-/// expire.
-fn check_may_revoke(state: &Agreed, id: &[u8; TOKEN_ID_BYTES]) -> Result<(), ApiError> {
-    let (Some(policy), Some(_token)) = (state.policy(), state.token(id)) else {
+/// Refuses a revocation that could stop keys outside the caller's, or would leave nobody able to change the policy, or
+/// only tokens that expire.
+fn check_may_revoke(
+    authorizer: &Authorizer<'_>,
+    state: &Agreed,
+    id: &[u8; TOKEN_ID_BYTES],
+) -> Result<(), ApiError> {
+    let (Some(policy), Some(token)) = (state.policy(), state.token(id)) else {
         return Ok(());
     };
+
+    let operation = Operation::Admin(AdminVerb::Tokens);
+    let rights = authorizer.rights(policy, state.key_tags(), operation);
+    let mut roles = token.roles.iter().filter_map(|role| policy.roles.get(role));
+    let is_own = |role: &Role| {
+        !Operation::all().any(|granted| role.includes(granted) && reaches_keys(granted))
+            || rights
+                .as_ref()
+                .is_some_and(|rights| rights.includes(role, operation))
+    };
+    if !roles.all(is_own) {
+        return Err(ApiError::Forbidden(
+            "the token has keys that this caller has not: revoke it with a role that has `keys: all`".to_owned(),
+        ));
+    }
 
     let tokens = || state.tokens().map(AsRef::as_ref);
     let now = now_ms();

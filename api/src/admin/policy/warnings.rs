@@ -1,12 +1,12 @@
 //! Warnings about what a policy probably allows or denies by mistake, as far as this node can tell.
 
+use super::attesters::Attesters;
 use crate::admission::recent::{Purpose, RecentCaller, WINDOW};
 use crate::admission::source_rules::SourceRules;
 use crate::app::{App, ClientPolicy};
-use consigner_rules::message::SigningType;
-use consigner_rules::policy::{KeyScope, Operation, Policy, PolicyClient};
-use consigner_rules::{Network, PublicKey, State as Agreed};
-use std::collections::BTreeSet;
+use consigner_rules::policy::{KeyScope, KeyTags, Operation, Policy, PolicyClient};
+use consigner_rules::{Network, State as Agreed};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How many callers get a warning of their own; the rest are only counted.
 const CALLERS_NAMED_MAX: usize = 10;
@@ -160,7 +160,8 @@ fn rejection_reason(
             Some(format!("addresses.sign does not include {address}; add it"))
         }
         Purpose::Duties => policy
-            .decide(&caller.credentials(), Operation::ListKeys, None)
+            .rights(&caller.credentials(), &KeyTags::default())
+            .and_then(|rights| rights.decide(Operation::ListKeys, None))
             .err()
             .map(|denial| denial.to_string()),
     }
@@ -199,12 +200,10 @@ fn future_slots_warning(network: &Network, policy: &Policy) -> Option<String> {
 
 /// Warns about keys of the cluster for which no client or token may request an attestation.
 fn uncovered_keys_warning(state: &Agreed, policy: &Policy) -> Option<String> {
-    let client_roles = policy.clients.iter().flat_map(|client| &client.roles);
-    let roles = client_roles.chain(state.tokens().flat_map(|token| &token.roles));
-    let allowed_keys = attesting_keys(policy, roles)?;
-
+    let attesters = Attesters::all(policy, state);
     let cluster_keys = || state.keys().map(|key| &key.public_key);
-    let mut uncovered_keys = cluster_keys().filter(|key| !allowed_keys.contains(key));
+    let mut uncovered_keys =
+        cluster_keys().filter(|key| !attesters.cover(key, state.key_tags().of(key)));
     let first = uncovered_keys.next()?;
     let count = 1 + uncovered_keys.count();
     let total = cluster_keys().count();
@@ -218,13 +217,19 @@ fn uncovered_keys_warning(state: &Agreed, policy: &Policy) -> Option<String> {
 /// Warns about clients whose rate limit is below what their keys need in the long run.
 fn low_rate_warnings(network: &Network, state: &Agreed, policy: &Policy) -> Vec<String> {
     let epoch_seconds = (network.epoch_duration_ms() / 1000).max(1);
-    let key_count = state.keys().count();
+    let mut counts = BTreeMap::new();
+    for key in state.keys() {
+        *counts
+            .entry(state.key_tags().of(&key.public_key))
+            .or_default() += 1;
+    }
+
     let too_low = policy.clients.iter().filter_map(
         |PolicyClient {
              name, roles, rate, ..
          }| {
             let per_second = u64::from(rate.as_ref()?.per_second);
-            let keys = attesting_keys(policy, roles).map_or(key_count, |keys| keys.len()) as u64;
+            let keys = Attesters::among(policy, roles).count(&counts) as u64;
             // One attestation and one selection proof for each key and epoch.
             let required_rate = (2 * keys).div_ceil(epoch_seconds);
             (per_second < required_rate).then(|| {
@@ -239,33 +244,6 @@ fn low_rate_warnings(network: &Network, state: &Agreed, policy: &Policy) -> Vec<
     too_low.collect()
 }
 
-/// The keys that these roles may attest for; `None`: all.
-fn attesting_keys<'p>(
-    policy: &'p Policy,
-    roles: impl IntoIterator<Item = &'p String>,
-) -> Option<BTreeSet<&'p PublicKey>> {
-    let attestation = Operation::Sign(SigningType::Attestation);
-    let names: BTreeSet<&String> = roles.into_iter().collect();
-    let roles = names.into_iter().filter_map(|name| policy.roles.get(name));
-
-    let mut allowed_keys = BTreeSet::new();
-    for role in roles.filter(|role| {
-        role.operations
-            .iter()
-            .any(|grant| grant.includes(attestation))
-    }) {
-        match &role.keys {
-            None | Some(KeyScope::All) => return None,
-            Some(KeyScope::Keys(keys)) => allowed_keys.extend(keys),
-            Some(KeyScope::Tags(tags)) => {
-                allowed_keys.extend(tags.iter().filter_map(|tag| policy.tags.get(tag)).flatten())
-            }
-        }
-    }
-
-    Some(allowed_keys)
-}
-
 /// Keys that the policy names but the cluster does not hold: not imported yet, or a typo.
 fn unknown_key_warnings(state: &Agreed, policy: &Policy) -> Vec<String> {
     let tags = policy
@@ -277,7 +255,7 @@ fn unknown_key_warnings(state: &Agreed, policy: &Policy) -> Vec<String> {
         .iter()
         .filter_map(|(role, definition)| match &definition.keys {
             Some(KeyScope::Keys(keys)) => Some((format!("role {role}"), keys)),
-            Some(KeyScope::All | KeyScope::Tags(_)) | None => None,
+            Some(KeyScope::All | KeyScope::Tags(_) | KeyScope::Untagged) | None => None,
         });
 
     let unheld = tags.chain(roles).filter_map(|(owner, keys)| {

@@ -14,3 +14,4 @@ pub mod machine;
 pub mod process;
 #[cfg(test)]
 mod tests;
+pub mod tools;

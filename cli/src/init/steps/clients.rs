@@ -5,7 +5,7 @@ use consigner_directory::texts::{HAPROXY_FILE, client_profile_file};
 use consigner_hosts::remote::{PRINTED_SCP, PRINTED_SSH};
 
 impl Steps<'_> {
-    pub(super) fn print_start_sidecar(&self, name: &str) {
+    pub fn print_start_sidecar(&self, name: &str) {
         let Some(host) = self.plan.client_hosts.get(name) else {
             let profile = self.quoted_path(&client_profile_file(name));
             return print_step(

@@ -13,6 +13,7 @@ use consigner_client::{
 };
 use consigner_node::config::exits;
 use consigner_rules::clock::SlotClock;
+use consigner_rules::policy::EXITS_ROLE;
 use consigner_rules::{Policy, PublicKey, Root, Signature};
 use consigner_wire::{
     ClusterStatus, CreateToken, CurrentPolicy, NewToken, RevokeToken, TokenRevoked, path,
@@ -24,9 +25,6 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use zeroize::Zeroizing;
-
-/// The role that `consigner init` and the chart define for exits.
-pub(super) const ROLE: &str = "exits";
 
 const TOKEN_LIFE: Duration = Duration::from_secs(60 * 60);
 
@@ -89,17 +87,17 @@ impl Cluster {
             root: network.and_then(|network| network.genesis_validators_root()),
             clock: network.and_then(|network| network.clock()),
             keys,
-            has_role: policy.is_some_and(|policy| policy.roles.contains_key(ROLE)),
+            has_role: policy.is_some_and(|policy| policy.roles.contains_key(EXITS_ROLE)),
             token: None,
         })
     }
 
-    /// Whether the caller can see that the policy defines [`ROLE`].
+    /// Whether the caller can see that the policy defines [`EXITS_ROLE`].
     pub(super) const fn has_role(&self) -> bool {
         self.has_role
     }
 
-    /// Takes a token for [`ROLE`], if the policy lets the caller. Otherwise the caller signs with
+    /// Takes a token for [`EXITS_ROLE`], if the policy lets the caller. Otherwise the caller signs with
     /// its own rights.
     pub(super) async fn borrow_role(&mut self) -> Result<()> {
         if !self.has_role {
@@ -108,7 +106,7 @@ impl Cluster {
 
         let request = CreateToken {
             name: format!("keys-exit-{}", now_ms()),
-            roles: [ROLE.to_owned()].into(),
+            roles: [EXITS_ROLE.to_owned()].into(),
             expires_in_s: Some(TOKEN_LIFE.as_secs()),
         };
         let created = if_permitted(self.client.post(path::TOKENS, &request).await);

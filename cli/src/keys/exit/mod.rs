@@ -5,7 +5,7 @@ mod files;
 mod heads;
 mod report;
 
-use super::named::NamedKeys;
+use super::named::ChosenKeys;
 use crate::access::AccessArgs;
 use crate::beacon::HOW_TO_NAME;
 use crate::beacon::exits::{Exitability, Head, SignedExit, Validator};
@@ -13,10 +13,11 @@ use crate::confirm::require_confirmation;
 use crate::exit::CommandResult;
 use crate::output;
 use clap::Args;
-use cluster::{Cluster, ROLE};
+use cluster::Cluster;
 use consigner_base::error::one_line;
-use consigner_client::job::usage;
+use consigner_client::job::{failed, usage};
 use consigner_operator_keys::interrupt;
+use consigner_rules::policy::EXITS_ROLE;
 use consigner_rules::{Network, PublicKey};
 use heads::Heads;
 use report::{Outcome, Row};
@@ -30,7 +31,7 @@ pub(super) struct ExitArgs {
     #[command(flatten)]
     access: AccessArgs,
     #[command(flatten)]
-    keys: NamedKeys,
+    keys: ChosenKeys,
     /// Beacon nodes (comma-separated), which give each validator's state and publish the exits
     /// [default: those that `init` or CONSIGNER_BEACON_URL names]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
@@ -55,11 +56,17 @@ The command may be repeated: it skips what is done.
 Exit codes: 0 every exit is published or written, 1 none is, 2 usage, 3 some are, or may be, or are still only in a pool.";
 
 pub(super) async fn main(args: &ExitArgs) -> CommandResult {
-    let keys = args.keys.all().map_err(usage)?;
     let urls = beacon_urls(args)?;
     let client = args.access.admin_client()?;
+    let mut keys = args.keys.all(&client).await?;
     let client = client.unchecked("each holder signs only the exits of its own list");
     let mut cluster = Cluster::read(client).await?;
+    if let Some(tag) = &args.keys.tag {
+        keys.retain(|key| cluster.keys.contains(key));
+        if keys.is_empty() {
+            return Err(failed(format!("all keys of the tag {tag} are deleted")));
+        }
+    }
     let heads = Heads::read(&urls, &cluster).await?;
     let mut validators = heads.newest.validators(&keys).await?;
 
@@ -161,7 +168,7 @@ fn plan(
 fn confirm(args: &ExitArgs, cluster: &Cluster, head: &Head, count: usize) -> CommandResult<()> {
     if cluster.has_role() {
         output::stderr_line(&format!(
-            "to sign, this command creates a token with the role {ROLE}, and then revokes it"
+            "to sign, this command creates a token with the role {EXITS_ROLE}, and then revokes it"
         ));
     }
 

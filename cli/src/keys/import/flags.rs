@@ -5,6 +5,7 @@ use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::enclave::EnclaveArgs;
 use crate::exit::CommandResult;
 use crate::keys::old_holders::OldHoldersArgs;
+use crate::tags;
 use clap::Args;
 use consigner_client::job::usage;
 use consigner_key_services::{AwsSecretsSource, AzureVaultSource, GcpSecretsSource, VaultKvSource};
@@ -60,6 +61,9 @@ pub(super) struct AdditionArgs {
     /// by two signers; confirms that no other signer has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
+    /// Give the keys this tag, which makes them that pool's; the policy must define it
+    #[arg(long, value_name = "TAG", value_parser = tags::parse_tag)]
+    pub(super) set_tag: Option<String>,
 }
 
 /// The flags of both commands.
@@ -151,7 +155,7 @@ struct AwsArgs {
     #[arg(long, value_name = "PREFIX", requires = "aws_secrets")]
     prefix: Vec<String>,
     /// Only secrets with this tag; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", requires = "aws_secrets", value_parser = parse_tag)]
+    #[arg(long, value_name = "NAME=VALUE", requires = "aws_secrets", value_parser = parse_secret_tag)]
     tag: Vec<(String, String)>,
 }
 
@@ -226,7 +230,7 @@ const EXAMPLES: &str = "Examples:
   consigner keys import --dir cluster --from ./validator_keys --password-file ./password
   consigner keys import --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem --from ~/.lighthouse/mainnet/validators --slashing-protection history.json
-  consigner keys import --dir cluster --web3signer-config ./key-configs
+  consigner keys import --dir cluster --web3signer-config ./key-configs --set-tag lido
   consigner keys import --dir cluster --aws-secrets --region eu-central-1 --prefix validators/ --tag env=prod
   consigner keys import --dir cluster --azure-vault my-vault --azure-tag env=prod
   consigner keys import --dir cluster --gcp-secrets my-project --gcp-filter labels.env=prod
@@ -272,6 +276,7 @@ impl SourceArgs {
             azure_vault: self.azure.config()?,
             gcp_secrets: self.gcp.config()?,
             vault_kv: self.vault.config()?,
+            tag: None,
             poll_interval: Duration::MAX,
             allow_loose_permissions: false,
             awaits_history: false,
@@ -451,7 +456,10 @@ fn parse_azure_auth_mode(text: &str) -> Result<AzureAuthMode, String> {
     AzureAuthMode::named(text).ok_or_else(|| format!("one of {}", AzureAuthMode::NAMES.join(", ")))
 }
 
-fn parse_tag(text: &str) -> Result<(String, String), String> {
+fn parse_secret_tag(text: &str) -> Result<(String, String), String> {
     let pair = values::pairs(&[text.to_owned()]).and_then(|mut pairs| pairs.pop());
-    pair.ok_or_else(|| "NAME=VALUE".to_owned())
+    pair.ok_or_else(|| {
+        "expected NAME=VALUE of an AWS secret. `keys import --set-tag` gives the keys a pool's tag"
+            .to_owned()
+    })
 }

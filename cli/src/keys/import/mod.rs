@@ -27,6 +27,7 @@ pub(super) async fn main(ImportArgs { additions, common }: ImportArgs) -> Comman
     let request = ImportRequest {
         histories: additions.slashing_protection,
         accept: additions.accept,
+        tag: additions.set_tag,
         ..common.supply.request(scope, &common.access)?
     };
     run(&common, &request).await
@@ -62,6 +63,7 @@ impl SupplyArgs {
             interrupted: BTreeSet::new(),
             histories: None,
             accept: Vec::new(),
+            tag: None,
         })
     }
 

@@ -66,6 +66,7 @@ fn one_command_exits_whole_keys() {
     a_client_needs_the_role(&site, &beacon);
     the_stake_is_shown_before_the_question(&site, &beacon);
     files_are_signed_ahead(&site, &beacon);
+    a_tag_names_its_keys(&site, &beacon);
     another_beacon_node_gets_an_exit_that_is_stuck(&site, &beacon);
     assert_says(
         &site.ends(0, "policy token list --dir cluster"),
@@ -137,6 +138,22 @@ fn files_are_signed_ahead(site: &Site, beacon: &Beacon) {
         let file = site.read(&format!("ahead/exit-{index}.json"));
         assert_valid_exit(mainnet().network(), &key(index), &file.parse().unwrap());
     }
+}
+
+fn a_tag_names_its_keys(site: &Site, beacon: &Beacon) {
+    site.ends(0, "init pool --dir cluster leaving --fee-recipient any");
+    site.ends(0, "apply --dir cluster --only pools --yes");
+    let url = beacon.clone().serve();
+    let line = format!("keys exit --dir cluster --beacon-url {url} --tag leaving --yes --out pool");
+    assert_says(&site.ends(1, &line), &["has no key"]);
+
+    site.ends(
+        0,
+        &format!("keys tag --dir cluster {} --to leaving", key(5)),
+    );
+    assert_eq!(site.ends(0, &line).matches("valid only later").count(), 1);
+    let file = site.read("pool/exit-5.json");
+    assert_valid_exit(mainnet().network(), &key(5), &file.parse().unwrap());
 }
 
 fn another_beacon_node_gets_an_exit_that_is_stuck(site: &Site, stuck: &Beacon) {

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 const KEY_MANAGER: &str = "--keymanager-listen ADDRESS --keymanager-cert \
     cluster/admins/key-tool/cert.pem --keymanager-key cluster/admins/key-tool/key.pem";
 
-async fn call(method: Method, url: String, body: Vec<u8>) -> (StatusCode, String) {
+pub async fn call(method: Method, url: String, body: Vec<u8>) -> (StatusCode, String) {
     let http = HttpsClient::plain(1).unwrap();
     let answer = http.request(method, &url, &[], body.into(), START).await;
     let answer = answer.unwrap();
@@ -21,7 +21,7 @@ async fn call(method: Method, url: String, body: Vec<u8>) -> (StatusCode, String
 }
 
 /// The status and the message of the only key in a call.
-async fn manage(method: Method, sidecar: &str, body: &Value) -> String {
+pub async fn manage(method: Method, sidecar: &str, body: &Value) -> String {
     let url = format!("{sidecar}/eth/v1/keystores");
     let (status, answer) = call(method, url, body.to_string().into()).await;
     assert_eq!(status, StatusCode::OK, "{answer}");
@@ -60,8 +60,9 @@ async fn a_deleted_key_comes_back_only_if_the_operator_says_so_and_gets_a_floor(
     let slot = chain.network().slot_at_time(now_ms()).unwrap();
     let target = chain.network().epoch_at_slot(slot);
     site.take_over(&secret, target).await;
+    site.ends(0, &format!("keys tag --dir cluster {key} --to managed"));
 
-    let strict = site.sidecar("validator", 1, KEY_MANAGER);
+    let strict = site.sidecar("managed", 1, KEY_MANAGER);
     let deleted = manage(Method::DELETE, &strict, &json!({"pubkeys": [key]})).await;
     assert_says(&deleted, &["deleted"]);
     let repeated = manage(Method::DELETE, &strict, &json!({"pubkeys": [key]})).await;
@@ -69,9 +70,9 @@ async fn a_deleted_key_comes_back_only_if_the_operator_says_so_and_gets_a_floor(
     let refused = manage(Method::POST, &strict, &import).await;
     assert_says(&refused, &["error", "--keymanager-accept-deleted"]);
 
-    site.kill("validator");
+    site.kill("managed");
     let flags = format!("{KEY_MANAGER} --keymanager-accept-deleted");
-    let lenient = site.sidecar("validator", 1, &flags);
+    let lenient = site.sidecar("managed", 1, &flags);
     let repeated = manage(Method::DELETE, &lenient, &json!({"pubkeys": [key]})).await;
     assert_eq!(repeated, deleted);
     assert_says(

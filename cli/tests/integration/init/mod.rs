@@ -26,6 +26,7 @@ mod machines;
 mod operator;
 mod other_versions;
 mod plain_http;
+mod pools;
 mod rehearsal;
 mod revocation;
 mod runbooks;

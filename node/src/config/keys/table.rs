@@ -307,6 +307,8 @@ section! {
         keystores_passwords_path: Setting<PathBuf> = optional(path()),
         /// File with one password for all keystores.
         keystores_password_file: Setting<PathBuf> = optional(path()),
+        /// The tag that new keys from this node's sources get. The policy must define it.
+        tag: Setting<String> = optional(name()),
         /// How often the directories are checked for changes.
         poll_interval: Defaulted<Duration> = defaulted(duration(), "60s"),
         /// Whether to accept, with a warning, key files that other users can read.

@@ -136,6 +136,7 @@ mod tests {
             azure_vault: None,
             gcp_secrets: None,
             vault_kv: None,
+            tag: None,
             poll_interval: std::time::Duration::MAX,
             allow_loose_permissions: false,
             awaits_history: false,

@@ -152,10 +152,11 @@ impl Sources {
             (Outcome::Secret(secret), _) => {
                 self.expect_keys();
                 let public_key = public_key.unwrap_or_else(|| secret.public_key());
-                let mut candidate = ImportCandidate::without_history(public_key, secret);
-                if let Some(deletions) = self.deletions_if_held(&public_key) {
-                    candidate = candidate.returning(deletions);
-                }
+                let candidate = ImportCandidate::without_history(public_key, secret);
+                let candidate = match self.deletions_if_held(&public_key) {
+                    Some(deletions) => candidate.returning(deletions),
+                    None => candidate.with_tag(self.config.tag.clone()),
+                };
                 return Some((origin, candidate));
             }
             (Outcome::Duplicate { .. } | Outcome::Known, _) => summary.held += 1,
@@ -194,6 +195,11 @@ impl Sources {
                 summary.record_key_failure(origin, Some(*key), reason, true);
             }
         };
+        if let Some(tag) = &self.config.tag
+            && let Err(error) = self.signer.check_tag(tag).await
+        {
+            return fail_all(&format!("keys.source.tag: {error}"));
+        }
         if let Err(error) = self.report_offers(kind, &public_keys).await {
             return fail_all(&error.to_string());
         }
@@ -235,10 +241,13 @@ impl Sources {
         origins: &[String],
         results: &[ImportResult],
     ) -> Result<(), AuditError> {
-        let reasons: Vec<String> = origins
-            .iter()
-            .map(|origin| format!("from the source {origin}"))
-            .collect();
+        let tags = self.cluster.read(|state| state.key_tags().clone());
+        let reason = |(origin, result): (&String, &ImportResult)| match tags.of(&result.public_key)
+        {
+            Some(tag) => format!("from the source {origin}, with tag {tag}"),
+            None => format!("from the source {origin}"),
+        };
+        let reasons: Vec<String> = origins.iter().zip(results).map(reason).collect();
 
         let events = reasons.iter().zip(results).map(|(reason, result)| {
             let outcome = match result.status {

@@ -104,6 +104,7 @@ impl SourceState {
             azure_vault,
             gcp_secrets,
             vault_kv,
+            tag: _,
             poll_interval,
             allow_loose_permissions,
             awaits_history,

@@ -41,6 +41,8 @@ pub struct ListedKey {
     pub sources: Option<InSources>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<Held>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tag: Option<String>,
     /// The endpoints that have unsealed the key, each according to its own answer.
     pub open_on: Vec<String>,
 }
@@ -146,6 +148,7 @@ impl ListedKey {
             shared: entry.is_none_or(|entry| entry.shared),
             sources: entry.and_then(|entry| entry.sources),
             hold: entry.and_then(|entry| entry.hold),
+            tag: entry.and_then(|entry| entry.tag.clone()),
             open_on: Vec::new(),
         }
     }

@@ -14,6 +14,7 @@ mod checked;
 pub mod history;
 mod listing;
 pub mod resume;
+pub mod tags;
 mod view;
 
 pub use checked::Checked;

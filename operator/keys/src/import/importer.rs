@@ -93,6 +93,8 @@ pub struct Importer {
     pub(super) repairable: BTreeSet<PublicKey>,
     /// Whether threshold keys may replace the same keys that the cluster has whole.
     pub(super) splits_whole_keys: bool,
+    /// The tag that the keys get.
+    pub(super) tag: Option<String>,
     weakest_used: Cell<Option<Encryption>>,
     may_have_delivered: Cell<bool>,
 }
@@ -118,6 +120,7 @@ impl Importer {
             justified_on_chain: Cell::new(None),
             repairable: BTreeSet::new(),
             splits_whole_keys: false,
+            tag: None,
             weakest_used: Cell::new(None),
             may_have_delivered: Cell::new(false),
         }
@@ -221,6 +224,7 @@ impl Importer {
             repairable: Some(&self.repairable),
             doubts_listing: false,
             splits_whole_keys: self.splits_whole_keys,
+            tag: self.tag.as_deref(),
         }
     }
 

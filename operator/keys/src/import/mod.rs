@@ -27,8 +27,9 @@ use crate::gather::{BatchFile, Gathered};
 use crate::trust::Trust;
 use crate::{interrupt, rewrap};
 use batch::{DeletedKeys, Sender};
+use consigner_base::bail;
 use consigner_base::error::{Context as _, Result, one_line};
-use consigner_client::cross_check::View;
+use consigner_client::cross_check::{View, tags};
 use consigner_client::job::{JobResult, usage};
 use consigner_client::keys::{self, ImportTerms};
 use consigner_client::{CallError, CheckedClient};
@@ -88,6 +89,8 @@ pub struct ImportRequest {
     pub histories: Option<Vec<PathBuf>>,
     /// The keys to import although the cluster has deleted them, or their history proves two signers.
     pub accept: Vec<PublicKey>,
+    /// The tag that the keys get.
+    pub tag: Option<String>,
 }
 
 /// Imports what the sources offer within the scope. Fails only before the first key is sent.
@@ -149,6 +152,12 @@ async fn import_from(
     let mut report = ImportReport::default();
     report.warnings = describe_unread_files(request, &gathered.leftovers);
     let view = View::fetch(client, &offered).await?;
+    if let Some(tag) = &request.tag {
+        check_tag(client, &view, tag, scope, &offered)
+            .await
+            .context(NOTHING_SENT)?;
+    }
+    importer.tag.clone_from(&request.tag);
     importer.repairable = view.repairable();
     if view.has_holders() {
         let count = view.hosts().len();
@@ -279,6 +288,32 @@ async fn connect(
         ));
     }
     Ok(importer)
+}
+
+/// Fails before any decryption if the cluster does not know the tag, or has one of the keys outside it. Such a key
+/// would pass for a duplicate, and to tag it would take it from the client that runs it.
+async fn check_tag(
+    client: &CheckedClient,
+    view: &View,
+    tag: &str,
+    scope: &Scope,
+    offered: &[PublicKey],
+) -> Result<()> {
+    let _only_the_refusal_counts = tags::keys_of(client, Some(tag)).await?;
+
+    let is_wanted = |key: &PublicKey| !matches!(scope, Scope::Named(named) if !named.contains(key));
+    let mut outside = offered.iter().filter(|key| {
+        let entry = view.entry(key).filter(|_| is_wanted(key));
+        entry.is_some_and(|entry| entry.tag.as_deref() != Some(tag))
+    });
+    match outside.next() {
+        Some(first) => bail!(
+            "the cluster already has {} of these keys without the tag {tag}, such as {first}. Move them with \
+             `consigner keys tag`, or name only the others in --pubkey-file",
+            1 + outside.count()
+        ),
+        None => Ok(()),
+    }
 }
 
 /// Checks with one key that the cluster accepts imports at all, so as to fail before minutes of decryption.

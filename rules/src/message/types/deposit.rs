@@ -7,6 +7,7 @@ use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Schema};
 use crate::network::{Network, Version};
+use crate::primitives::Root;
 
 const DOMAIN_DEPOSIT: DomainType = DomainType([0x03, 0, 0, 0]);
 
@@ -14,11 +15,9 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let deposit = body.field("deposit")?;
     let genesis_fork_version = Version(deposit.field("genesis_fork_version")?.bytes()?);
     let object_root = DEPOSIT_MESSAGE.root(&deposit, network)?;
-    Ok(Message::with_genesis_domain(
-        object_root,
-        DOMAIN_DEPOSIT,
-        genesis_fork_version,
-    ))
+    let credentials = Root(deposit.field("withdrawal_credentials")?.bytes()?);
+    let message = Message::with_genesis_domain(object_root, DOMAIN_DEPOSIT, genesis_fork_version);
+    Ok(message.with_withdrawal_credentials(credentials))
 }
 
 static DEPOSIT_MESSAGE: Schema = Schema::Container(&[

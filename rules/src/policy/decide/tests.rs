@@ -44,6 +44,29 @@ clients:
     Policy::parse(&text).unwrap()
 }
 
+/// The decisions in a cluster whose keys have no tags of their own.
+impl Policy {
+    fn decide(
+        &self,
+        caller: &Caller<'_>,
+        operation: Operation,
+        key: Option<&PublicKey>,
+    ) -> Result<Permission, Denial> {
+        self.rights(caller, &KeyTags::default())?
+            .decide(operation, key)
+    }
+
+    fn admit(
+        &self,
+        caller: &Caller<'_>,
+        request: &SignRequest,
+        now: Option<u64>,
+    ) -> Result<Permission, Denial> {
+        self.rights(caller, &KeyTags::default())?
+            .admit(request, now)
+    }
+}
+
 fn certificate(common_name: Option<&str>) -> CertificateNames<'_> {
     CertificateNames {
         common_name,
@@ -493,9 +516,10 @@ fn a_tag_without_keys_reaches_no_key() {
         decided(&caller, attestation, Some(&A)),
         key_not_granted("spiffe", attestation, A)
     );
+    // The tag can gain keys without a change of the policy, so the role counts.
     assert_eq!(
         decided(&caller, attestation, None),
-        not_granted("spiffe", attestation)
+        granted("spiffe/waiting")
     );
     assert_eq!(
         decided(&caller, Operation::ListKeys, Some(&C)),
@@ -600,6 +624,7 @@ fn fee_recipients_are_those_of_one_role_that_grants_the_rest() {
         keys: Some(keys),
         operations: [Grant::One(sign(operation))].into(),
         fee_recipients,
+        withdrawal_credentials: None,
     };
     let useless = [
         second(
@@ -827,10 +852,8 @@ fn what_is_probably_not_meant_is_said() {
         "{warnings:?}"
     );
     assert!(
-        warnings
-            .iter()
-            .any(|warning| warning.contains("refers to tag pool-b, which has no keys")),
-        "{warnings:?}"
+        !warnings.iter().any(|warning| warning.contains("pool-b")),
+        "every pool has an empty list"
     );
     assert!(
         !warnings

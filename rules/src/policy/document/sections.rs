@@ -4,7 +4,7 @@ use super::fields::{Fields, unknown_name_message};
 use super::network;
 use crate::policy::model::{Addresses, KeyScope, Role};
 use crate::policy::operation::Grant;
-use crate::primitives::{Address, PublicKey};
+use crate::primitives::{Address, PublicKey, Root};
 use crate::yaml::{Node, Value, YamlError};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ const TAGS_MAX: usize = 256;
 const TAGS_OF_ROLE_MAX: usize = 64;
 const ROLES_MAX: usize = 256;
 const OPERATIONS_MAX: usize = 64;
-/// The most fee recipients of one role.
+/// The most fee recipients of one role, and the most withdrawal credentials.
 pub const FEE_RECIPIENTS_MAX: usize = 256;
 /// As many as fit in a document of the maximum size.
 const KEYS_MAX: usize = 4_096;
@@ -53,7 +53,7 @@ pub(super) fn parse_future_slots(node: &Node) -> Result<u64, YamlError> {
     node.number("future-slots", FUTURE_SLOTS_MAX)
 }
 
-/// An empty tag is a placeholder and grants no keys.
+/// A tag with an empty list has only the keys that were given it.
 pub(super) fn parse_tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>, YamlError> {
     let mut tags = BTreeMap::new();
     for entry in node.named_entries("tags", TAGS_MAX)? {
@@ -91,7 +91,13 @@ pub(super) fn parse_roles(node: &Node, tags: &Tags) -> Result<BTreeMap<String, R
 }
 
 fn parse_role(node: &Node, tags: &Tags) -> Result<Role, YamlError> {
-    let fields = Fields::from_mapping(node, "a role", &["keys", "operations", "fee-recipients"])?;
+    let known = [
+        "keys",
+        "operations",
+        "fee-recipients",
+        "withdrawal-credentials",
+    ];
+    let fields = Fields::from_mapping(node, "a role", &known)?;
     let operations =
         fields
             .require("operations")?
@@ -110,6 +116,8 @@ fn parse_role(node: &Node, tags: &Tags) -> Result<Role, YamlError> {
         keys,
         operations: operations.into_iter().collect(),
         fee_recipients,
+        withdrawal_credentials: fields
+            .optional("withdrawal-credentials", parse_withdrawal_credentials)?,
     })
 }
 
@@ -125,6 +133,7 @@ fn unknown_operation(name: &str) -> String {
 fn parse_key_scope(node: &Node, tags: &Tags) -> Result<KeyScope, YamlError> {
     match &node.value {
         Value::Text(text) if text == "all" => Ok(KeyScope::All),
+        Value::Text(text) if text == "untagged" => Ok(KeyScope::Untagged),
         Value::List(_) => Ok(KeyScope::Keys(parse_keys(node, "keys")?)),
         Value::Map(_) => {
             let fields = Fields::from_mapping(node, "keys", &["tags"])?;
@@ -136,9 +145,10 @@ fn parse_key_scope(node: &Node, tags: &Tags) -> Result<KeyScope, YamlError> {
                     })?;
             Ok(KeyScope::Tags(names.into_iter().collect()))
         }
-        Value::Text(_) | Value::Null => {
-            Err(node.type_error("keys", "\"all\", a list of keys, or {tags: [..]}"))
-        }
+        Value::Text(_) | Value::Null => Err(node.type_error(
+            "keys",
+            "\"all\", \"untagged\", a list of keys, or {tags: [..]}",
+        )),
     }
 }
 
@@ -154,4 +164,16 @@ fn parse_fee_recipients(node: &Node) -> Result<BTreeSet<Address>, YamlError> {
         .distinct_items("fee-recipients", FEE_RECIPIENTS_MAX, parse_fee_recipient)?
         .into_iter()
         .collect())
+}
+
+fn parse_withdrawal_credentials(node: &Node) -> Result<BTreeSet<Root>, YamlError> {
+    let parse = |text: &str| {
+        text.parse::<Root>().map_err(|error| {
+            format!("is not withdrawal credentials, which are 0x01 or 0x02, 22 zeros and an address: {error}")
+        })
+    };
+    let items = node.distinct_items("withdrawal-credentials", FEE_RECIPIENTS_MAX, |item| {
+        item.parse_with("withdrawal credentials", parse)
+    })?;
+    Ok(items.into_iter().collect())
 }

@@ -68,6 +68,7 @@ fn write_role(yaml: &mut YamlWriter, name: &str, role: &Role) {
     match &role.keys {
         None => {}
         Some(KeyScope::All) => yaml.push_line(2, "keys: all"),
+        Some(KeyScope::Untagged) => yaml.push_line(2, "keys: untagged"),
         Some(KeyScope::Keys(keys)) => yaml.push_list(2, "keys", keys),
         Some(KeyScope::Tags(tags)) => {
             yaml.push_line(2, "keys:");
@@ -82,6 +83,9 @@ fn write_role(yaml: &mut YamlWriter, name: &str, role: &Role) {
     );
     if let Some(recipients) = &role.fee_recipients {
         yaml.push_list(2, "fee-recipients", recipients);
+    }
+    if let Some(credentials) = &role.withdrawal_credentials {
+        yaml.push_list(2, "withdrawal-credentials", credentials);
     }
 }
 

@@ -185,6 +185,7 @@ fn a_policy_that_fits_no_record_is_rejected() {
             keys: None,
             operations: Default::default(),
             fee_recipients: None,
+            withdrawal_credentials: None,
         };
         Policy {
             roles: [("a".repeat(length), role)].into(),

@@ -328,6 +328,8 @@ fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, a
             | Command::SetProtection(_)
             | Command::ChangeHolds(_)
             | Command::Pause
+            | Command::ImportKeyWithTag { .. }
+            | Command::TagKeys { .. }
             | Command::ImportKeyWithFloor { .. } => false,
         };
         assert!(

@@ -242,6 +242,13 @@ impl Projection {
             }
             Change::KeyAdded(key) => (Events::Key, event("key_added").with_key(*key)),
             Change::KeyRemoved(key) => (Events::Key, event("key_removed").with_key(*key)),
+            Change::KeyTagged { public_key, tag } => {
+                let subject = tag
+                    .as_ref()
+                    .map_or_else(|| "no tag".to_owned(), |tag| format!("tag {tag}"));
+                let tagged = event("key_tagged").with_key(*public_key);
+                (Events::Key, tagged.with_subject(subject))
+            }
             Change::HistoryMerged(history) => (
                 Events::Key,
                 event("history_merged")

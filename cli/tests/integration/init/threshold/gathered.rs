@@ -72,6 +72,7 @@ async fn repair(cluster: &Cluster, gathered: Gathered, flag: Flag) -> bool {
         interrupted: BatchFile::keys_in(&cluster.site.path(BATCH)).unwrap(),
         histories: None,
         accept: Vec::new(),
+        tag: None,
     };
     let client = consigner_client::CheckedClient::from(cluster.admin())
         .with_old_holders_stopped(flag == Flag::OldHoldersStopped);

@@ -259,7 +259,7 @@ async fn reports_count_only_what_the_holders_sign() {
     for place in 1..=4 {
         let admin = cluster.site.client("admin", &cluster.site.host(place));
         until("the last signature in the report", async || {
-            let report = keys::idle(&admin, IdleFor::Epochs(1)).await.unwrap();
+            let report = keys::idle(&admin, IdleFor::Epochs(1), None).await.unwrap();
             report
                 .data
                 .first()

@@ -348,12 +348,12 @@ fn roles_name_what_there_is() {
         (
             "{operations: [duties], keys: everything}",
             35,
-            "\"all\", a list of keys",
+            "\"all\", \"untagged\", a list of keys",
         ),
         (
             "{operations: [duties], keys: ALL}",
             35,
-            "\"all\", a list of keys",
+            "\"all\", \"untagged\", a list of keys",
         ),
         ("{operations: [duties], keys: []}", 35, "empty list"),
         (

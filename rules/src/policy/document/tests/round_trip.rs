@@ -6,7 +6,7 @@ use crate::policy::model::{
 };
 use crate::policy::operation::{Grant, Operation};
 use crate::policy::{diff, token::TokenRecord};
-use crate::primitives::{Address, PublicKey};
+use crate::primitives::{Address, PublicKey, Root};
 use crate::yaml::YamlError;
 use consigner_testkit::seed;
 use proptest::collection::{btree_map, btree_set, vec};
@@ -72,19 +72,27 @@ fn roles(tags: Vec<String>) -> impl Strategy<Value = BTreeMap<String, Role>> {
         prop_oneof![Just(KeyScope::All), keys].boxed()
     } else {
         let tags = btree_set(prop::sample::select(tags), 1..3).prop_map(KeyScope::Tags);
-        prop_oneof![Just(KeyScope::All), keys, tags].boxed()
+        prop_oneof![Just(KeyScope::All), Just(KeyScope::Untagged), keys, tags].boxed()
     };
     let recipients = btree_set((0_u8..4).prop_map(|number| Address([number; 20])), 1..3);
-    let role = (option::of(scope), grants(), option::of(recipients)).prop_map(
-        |(keys, operations, fee_recipients)| {
-            let needed = operations.iter().any(|grant| grant.is_about_keys());
-            Role {
-                keys: keys.or(needed.then_some(KeyScope::All)),
-                operations,
-                fee_recipients,
-            }
-        },
-    );
+    let credentials = btree_set((0_u8..4).prop_map(|number| Root([number; 32])), 1..3);
+    let role = (
+        option::of(scope),
+        grants(),
+        option::of(recipients),
+        option::of(credentials),
+    )
+        .prop_map(
+            |(keys, operations, fee_recipients, withdrawal_credentials)| {
+                let needed = operations.iter().any(|grant| grant.is_about_keys());
+                Role {
+                    keys: keys.or(needed.then_some(KeyScope::All)),
+                    operations,
+                    fee_recipients,
+                    withdrawal_credentials,
+                }
+            },
+        );
     btree_map(names(), role, 1..4)
 }
 
