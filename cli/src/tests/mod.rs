@@ -5,6 +5,7 @@ mod docs;
 use super::{Cli, Command, output};
 use clap::{CommandFactory as _, Parser as _};
 use consigner_testkit::process::in_clean_child;
+use std::collections::BTreeSet;
 
 fn accepted(line: &str) -> Cli {
     Cli::read(line.split_whitespace().map(Into::into).collect())
@@ -140,10 +141,23 @@ fn what_makes_no_sense_is_refused() {
     }
 }
 
+/// Clap checks this only with its debug assertions, which are off in every profile.
 #[test]
-fn help_has_no_contradictions_and_shows_examples() {
-    Cli::command().debug_assert();
+fn no_command_has_two_arguments_of_one_name() {
+    let mut commands = vec![Cli::command()];
+    while let Some(command) = commands.pop() {
+        let (mut ids, mut flags) = (BTreeSet::new(), BTreeSet::new());
+        for argument in command.get_arguments() {
+            let is_new = ids.insert(argument.get_id().as_str())
+                && argument.get_long().is_none_or(|flag| flags.insert(flag));
+            assert!(is_new, "{}: {}", command.get_name(), argument.get_id());
+        }
+        commands.extend(command.get_subcommands().cloned());
+    }
+}
 
+#[test]
+fn help_shows_examples() {
     for name in ["dev", "cluster", "keys", "history", "policy", "bench"] {
         let mut command = Cli::command();
         let help = command
