@@ -23,7 +23,7 @@ fn apply_looks_before_it_acts() {
     );
     assert_eq!(
         report("idle.json"),
-        json!({"changed": false, "done": [], "planned": [], "left": [], "notes": [], "error": null})
+        json!({"changed": false, "done": [], "planned": [], "policy": [], "left": [], "notes": [], "error": null})
     );
 }
 
