@@ -4,6 +4,8 @@
 # node runs. Each task may be repeated.
 set -eu
 umask 077
+# The tarball's program is there, and the sudo of RHEL and its kin leaves that folder out.
+PATH=$PATH:/usr/local/bin
 data=$1 old_files=$2 old=$2/latest task=$3
 shift 3
 config=/etc/consigner/consigner.yaml

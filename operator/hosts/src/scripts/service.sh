@@ -2,6 +2,8 @@
 # service.sh UNIT TASK [ARGUMENT...]: what `consigner apply` does on a machine, as root. Each task may be repeated.
 set -eu
 umask 077
+# The tarball's program is there, and the sudo of RHEL and its kin leaves that folder out.
+PATH=$PATH:/usr/local/bin
 unit=$1 task=$2
 shift 2
 to=/etc/$unit
