@@ -4,7 +4,7 @@ use crate::exit::CommandResult;
 use clap::Args;
 use consigner_client::job::usage;
 use consigner_directory::batch;
-use consigner_hosts::remote::Login;
+use consigner_hosts::remote::{AskForPassword, Login};
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
@@ -14,7 +14,7 @@ pub(crate) struct LoginArgs {
     /// Log in as this user [default: as `ssh HOST` does]
     #[arg(long, value_name = "USER")]
     user: Option<String>,
-    /// File with the user's password, if `sudo` asks for it
+    /// File with the user's password, if `sudo` needs it [default: ask at a terminal]
     #[arg(long, value_name = "FILE")]
     sudo_password_file: Option<PathBuf>,
 }
@@ -36,10 +36,14 @@ impl LoginArgs {
             )
         };
 
-        Ok(Login {
-            user: self.user.clone(),
-            sudo_password: password.map(first_line),
-            is_attended: std::io::stderr().is_terminal(),
-        })
+        let ask = std::io::stderr()
+            .is_terminal()
+            .then_some(ask_for_password as AskForPassword);
+        Ok(Login::new(self.user.clone(), password.map(first_line), ask))
     }
+}
+
+fn ask_for_password() -> Option<Zeroizing<String>> {
+    let typed = rpassword::prompt_password("consigner: your password for sudo on the hosts: ");
+    typed.ok().map(Zeroizing::new)
 }

@@ -13,6 +13,7 @@
 
 pub mod act;
 pub mod cluster;
+mod connections;
 pub mod facts;
 pub mod findings;
 pub mod options;

@@ -3,6 +3,7 @@
 //! Secrets travel only on standard input and output, because every user can read a command line.
 //! `scripts/as-root.sh` routes both streams around `sudo`, which may record them.
 
+use crate::connections::{CONTROL_PATH, Connection, Connections};
 use crate::facts::ServiceFacts;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
@@ -10,11 +11,13 @@ use consigner_base::output::shell_word;
 use consigner_directory::goal::{Goal, LOCALHOST, Service};
 use consigner_safety::hosts::has_earlier_node_aside;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader,
 };
 use tokio::process::{Child, ChildStdin, Command};
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
@@ -98,13 +101,21 @@ const ERROR_LINES_MAX: usize = 8;
 type Result<T, E = Error> = std::result::Result<T, E>;
 type Output = Zeroizing<Vec<u8>>;
 
+/// Asks the operator for the password of `sudo`, and blocks until the answer.
+pub type AskForPassword = fn() -> Option<Zeroizing<String>>;
+
 /// How to log in. Everything else, host keys included, is left to SSH's own configuration.
 #[derive(Default)]
 pub struct Login {
-    pub user: Option<String>,
-    pub sudo_password: Option<Zeroizing<String>>,
-    /// Whether somebody is there to answer the questions of `ssh`.
-    pub is_attended: bool,
+    user: Option<String>,
+    given_password: Option<Zeroizing<String>>,
+    /// The operator's answer, once a host's `sudo` has refused.
+    typed_password: OnceCell<Option<Zeroizing<String>>>,
+    /// Set if somebody is there to answer this question, and those of `ssh`.
+    ask: Option<AskForPassword>,
+    /// Held while the operator may be asked something, so that the questions of two hosts do not mix.
+    terminal: Mutex<()>,
+    connections: Arc<Connections>,
 }
 
 /// A command that has not succeeded.
@@ -114,6 +125,18 @@ pub struct Failure {
     pub error: Error,
     /// Whether the machine has let the user in, and so is switched on.
     pub has_logged_in: bool,
+    /// Whether the command has not run, because the user has not become root.
+    is_refused_by_sudo: bool,
+}
+
+impl Failure {
+    fn after(error: Error, errors: &str) -> Self {
+        Self {
+            error,
+            has_logged_in: has_mark(errors, LOGGED_IN),
+            is_refused_by_sudo: false,
+        }
+    }
 }
 
 /// The lock of a host, which keeps other runs away until it is dropped.
@@ -123,6 +146,19 @@ pub struct Lock {
 }
 
 impl Login {
+    pub fn new(
+        user: Option<String>,
+        sudo_password: Option<Zeroizing<String>>,
+        ask: Option<AskForPassword>,
+    ) -> Self {
+        Self {
+            user,
+            given_password: sudo_password,
+            ask,
+            ..Self::default()
+        }
+    }
+
     /// Runs a task of `service.sh`, and returns its output.
     pub async fn task(
         &self,
@@ -207,13 +243,15 @@ impl Login {
     pub fn without_password(&self) -> Self {
         Self {
             user: self.user.clone(),
+            connections: Arc::clone(&self.connections),
             ..Self::default()
         }
     }
 
     /// Takes the lock of `host`. Returns `None` if another run has it.
     pub async fn lock(&self, host: &str) -> Result<Option<Lock>> {
-        let (mut session, mut input) = self.start(host, &["sh", "-c", HOLD_LOCK]).await?;
+        let command = self.command(host, &["sh", "-c", HOLD_LOCK]).await?;
+        let (mut session, mut input) = start(command, self.password_for(host)).await?;
         let output = session.stdout.take().context("ssh has no output")?;
         let mut lines = BufReader::new(output.take(OUTPUT_BYTES_MAX)).lines();
         let is_locked = async {
@@ -236,6 +274,7 @@ impl Login {
         Ok(Some(Lock { session, heartbeat }))
     }
 
+    /// Runs a command. If `sudo` refuses it for lack of a password, the operator is asked for one, once in a run.
     async fn run(
         &self,
         host: &str,
@@ -244,10 +283,51 @@ impl Login {
         limit: Duration,
         bytes_max: u64,
     ) -> Result<Output, Failure> {
+        let attempt = |password| self.attempt(host, password, words, input, limit, bytes_max);
+        let password = self.password_for(host);
+        match attempt(password).await {
+            Err(failure)
+                if failure.is_refused_by_sudo && password.is_none() && host != LOCALHOST =>
+            {
+                match self.ask_for_password().await {
+                    Some(typed) => attempt(Some(typed)).await,
+                    None => Err(failure),
+                }
+            }
+            result => result,
+        }
+    }
+
+    fn password_for(&self, host: &str) -> Option<&str> {
+        // This machine's `sudo` asks by itself, and may want another password.
+        let typed = self.typed_password.get().filter(|_| host != LOCALHOST);
+        let password = self.given_password.as_ref().or_else(|| typed?.as_ref());
+        password.map(|password| password.as_str())
+    }
+
+    async fn ask_for_password(&self) -> Option<&str> {
+        let ask = self.ask?;
+        let typed = self.typed_password.get_or_init(async || {
+            let _terminal = self.terminal.lock().await;
+            tokio::task::spawn_blocking(ask).await.ok().flatten()
+        });
+        typed.await.as_ref().map(|password| password.as_str())
+    }
+
+    async fn attempt(
+        &self,
+        host: &str,
+        password: Option<&str>,
+        words: &[&str],
+        input: &[u8],
+        limit: Duration,
+        bytes_max: u64,
+    ) -> Result<Output, Failure> {
+        let command = self.command(host, &[&TASK_LOCK, words].concat()).await?;
         // The buffer outlives `work`, so that after a timeout it still shows whether the login has succeeded.
         let mut errors = Vec::new();
         let work = async {
-            let (mut child, mut pipe) = self.start(host, &[&TASK_LOCK, words].concat()).await?;
+            let (mut child, mut pipe) = start(command, password).await?;
             let write = async move {
                 // A command that fails early reads nothing, and its own message says more.
                 let _broken_pipe = pipe.write_all(input).await;
@@ -267,50 +347,72 @@ impl Login {
         match end {
             Ok((status, output)) if status.success() => Ok(output),
             Ok((status, _)) => Err(self.explain(host, status.code(), &errors)),
-            Err(error) => Err(Failure {
-                error,
-                has_logged_in: has_mark(&errors, LOGGED_IN),
-            }),
+            Err(error) => Err(Failure::after(error, &errors)),
         }
     }
 
-    async fn start(&self, host: &str, words: &[&str]) -> Result<(Child, ChildStdin)> {
-        let mut child = self
-            .command(host, words)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .context("install OpenSSH's client, because ssh cannot be run")?;
-
-        let mut input = child.stdin.take().context("ssh has no input")?;
-        let password = self
-            .sudo_password
-            .as_ref()
-            .map_or("", |password| password.as_str());
-        for part in [password, "\n"] {
-            let _broken_pipe = input.write_all(part.as_bytes()).await;
-        }
-        Ok((child, input))
-    }
-
-    fn command(&self, host: &str, words: &[&str]) -> Command {
+    /// The command that runs `words` as root. Logs in to the host, unless that connection is open.
+    async fn command(&self, host: &str, words: &[&str]) -> Result<Command, Failure> {
         let sudo_may_ask = (host == LOCALHOST).to_string();
         let words = [&["sh", "-c", AS_ROOT, "as-root.sh", &sudo_may_ask], words].concat();
         if host == LOCALHOST {
             let mut command = Command::new(words[0]);
             command.args(&words[1..]);
-            return command;
+            return Ok(command);
         }
 
-        let batch_mode = (!self.is_attended).then_some("BatchMode=yes");
-        let line = words
-            .into_iter()
-            .map(shell_word)
-            .collect::<Vec<_>>()
-            .join(" ");
-        self.ssh(host, batch_mode, &line)
+        let connection = self.connections.to(host).await;
+        let mut connection = connection.map_err(|error| Failure::after(error, ""))?;
+        if !connection.is_open() {
+            self.log_in(host, &mut connection).await?;
+        }
+        Ok(connection.attach(self.shared_ssh(host, "ControlMaster=no", &words)))
+    }
+
+    async fn log_in(&self, host: &str, connection: &mut Connection) -> Result<(), Failure> {
+        let _terminal = match self.ask {
+            Some(_) => Some(self.terminal.lock().await),
+            None => None,
+        };
+        let waiting = format!(r#"echo "{LOGGED_IN}" >&2; exec cat >/dev/null"#);
+        let ssh =
+            connection.attach(self.shared_ssh(host, "ControlMaster=yes", &["sh", "-c", &waiting]));
+
+        let mut errors = Vec::new();
+        let work = async {
+            let mut master = spawn(ssh)?;
+            let pipe = master.stderr.take().context("ssh has no output")?;
+            let mut pipe = BufReader::new(pipe.take(OUTPUT_BYTES_MAX));
+            let mut start = 0;
+            while pipe.read_until(b'\n', &mut errors).await? > 0 {
+                if has_mark(&String::from_utf8_lossy(&errors[start..]), LOGGED_IN) {
+                    connection.keep(master);
+                    return Ok(None);
+                }
+                start = errors.len();
+            }
+            Ok(Some(master.wait().await?))
+        };
+        let end = within(ANSWER_TIMEOUT, work).await;
+
+        let errors = String::from_utf8_lossy(&errors);
+        match end {
+            Ok(None) => Ok(()),
+            Ok(Some(status)) => Err(self.explain(host, status.code(), &errors)),
+            Err(error) => Err(Failure::after(error, &errors)),
+        }
+    }
+
+    /// An `ssh` that has this `role` in the host's connection.
+    fn shared_ssh(&self, host: &str, role: &str, words: &[&str]) -> Command {
+        let batch_mode = self.ask.is_none().then_some("BatchMode=yes");
+        let options = [role, CONTROL_PATH, "ControlPersist=no"];
+        let words: Vec<_> = words.iter().copied().map(shell_word).collect();
+        self.ssh(
+            host,
+            options.into_iter().chain(batch_mode),
+            &words.join(" "),
+        )
     }
 
     fn ssh<'a>(
@@ -355,18 +457,20 @@ impl Login {
                 self.destination(host)
             )
         } else if !has_shell {
-            format!("{said}. Check that this user gets a shell there")
+            format!("{said}. Check that this user gets a shell there, other than csh or tcsh")
         } else if has_mark(errors, IS_ROOT) {
             said.to_owned()
         } else {
             format!(
                 "{said}. The user has not become root. If sudo needs a password, give the right one \
-                 with --sudo-password-file; otherwise see docs/reference/apply.md#reaching-the-hosts"
+                 with --sudo-password-file. If it demands a terminal, add `Defaults:USER !requiretty` to sudoers. \
+                 Otherwise see docs/reference/apply.md#reaching-the-hosts"
             )
         };
         Failure {
             error: Error::new(message),
             has_logged_in: has_shell || code.is_some_and(|code| code != SSH_FAILED),
+            is_refused_by_sudo: has_shell && code != Some(SSH_FAILED) && !has_mark(errors, IS_ROOT),
         }
     }
 }
@@ -381,6 +485,26 @@ impl Drop for Lock {
     fn drop(&mut self) {
         self.heartbeat.abort();
     }
+}
+
+fn spawn(mut command: Command) -> Result<Child> {
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .context("install OpenSSH's client, because ssh cannot be run")
+}
+
+/// Starts a command of [`Login::command`], and gives it the line with the password.
+async fn start(command: Command, password: Option<&str>) -> Result<(Child, ChildStdin)> {
+    let mut child = spawn(command)?;
+    let mut input = child.stdin.take().context("ssh has no input")?;
+    for part in [password.unwrap_or_default(), "\n"] {
+        let _broken_pipe = input.write_all(part.as_bytes()).await;
+    }
+    Ok((child, input))
 }
 
 /// Whether a line of `errors` ends with `mark`. A login script may leave text before the mark, and a verbose
@@ -453,6 +577,7 @@ mod tests {
                 assert!(text.starts_with(words) && !text.contains("mark"), "{text}");
                 assert!(text.contains(advice.unwrap_or_default()), "{text}");
                 assert_eq!(text.contains(PASSWORD), advice == Some(PASSWORD), "{text}");
+                assert_eq!(failure.is_refused_by_sudo, advice == Some(PASSWORD));
             }
         }
     }

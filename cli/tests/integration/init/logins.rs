@@ -7,7 +7,7 @@ use consigner_testkit::need;
 #[test]
 #[ignore = "needs root, iproute2, HAProxy, curl, OpenSSH and sudo"]
 fn hosts_get_no_forwardings_and_sudo_records_no_secret() {
-    for program in ["ssh", "ssh-agent", "sshd", "sudo", "openssl"] {
+    for program in ["ssh", "ssh-agent", "sshd", "sudo", "openssl", "script"] {
         need::program(program);
     }
 

@@ -54,7 +54,39 @@ apply=(env "PATH=/mnt/real:$PATH" consigner apply --dir cluster --yes --package 
 
 ends 1 --sudo-password-file "${apply[@]}"
 ends 1 --sudo-password-file "${apply[@]}" --sudo-password-file backup.pass
-"${apply[@]}" --sudo-password-file sudo.pass
+
+# logs_in_once N COMMAND...: and no connection outlives the command.
+logs_in_once() {
+    local log=machines/10.0.0.$1/lib/sshd.log before
+    before=$(grep -c '^Accepted' "$log")
+    "${@:2}"
+    test "$(grep -c '^Accepted' "$log")" = $((before + 1))
+    no_connection_remains
+}
+connections='ss -Htn state established dport = :22'
+no_connection_remains() { timeout 60 sh -c "while $connections | grep -q .; do sleep 0.1; done"; }
+
+logs_in_once 1 "${apply[@]}" --sudo-password-file sudo.pass
+
+# At a terminal, it asks for the password, and does not show it.
+echo 'log: {format: json}' >cluster/shared.yaml
+consigner init update --dir cluster
+mkfifo typed
+touch screen
+{ timeout 60 sh -c 'until grep -q "password for sudo" screen; do sleep 0.1; done' && sleep 1 && cat sudo.pass && sleep 600; } >typed &
+logs_in_once 1 script -qefc "${apply[*]@Q} --allow-pause" screen <typed
+grep -q json machines/10.0.0.1/etc/consigner/consigner.yaml
+if grep -F "$password" screen; then exit 1; fi
+
+# A run that is killed at its question leaves no connection either.
+mkfifo asked
+asking='consigner apply --dir=cluster --restart --allow-pause --sudo-password-file sudo.pass'
+PATH=/mnt/real:$PATH script -qefc "echo \$\$ >pid; exec $asking" screen <>asked &
+timeout 60 sh -c 'until grep -q "to go on" screen; do sleep 0.1; done'
+$connections | grep -q .
+kill -KILL "$(cat pid)"
+no_connection_remains
+
 consigner keys import --dir cluster --from validator_keys --password-file password.txt
 consigner cluster backup --dir cluster --to backup.consigner --passphrase-file backup.pass
 
@@ -79,7 +111,7 @@ ends 0 "because of --dry-run" "${restore[@]}" --switched-off 10.0.0.1 --dry-run
 ssh 10.0.0.2 ip route delete unreachable 10.0.0.1
 
 # The new host's sudo needs no password, and the old one sends its disk.
-"${restore[@]}" --sudo-password-file sudo.pass
+logs_in_once 4 "${restore[@]}" --sudo-password-file sudo.pass
 ends 0 "$PUBKEY" consigner keys list --dir restored
 
 # The same holds without SSH.
