@@ -25,8 +25,8 @@ const RESERVED_FILES: usize = 1_024;
 /// The memory of an idle sidecar.
 const RESERVED_BYTES: u64 = 48 << 20;
 
-/// The memory to allow for each connection. A waiting request takes half of it, and the rest is for its socket
-/// and for the budget of request bodies.
+/// The memory to allow for each connection. A waiting request takes half of it. The rest is for its socket, for
+/// one more connection that has sent nothing yet, and for the budget of request bodies.
 const BYTES_PER_CONNECTION: u64 = 64 << 10;
 
 /// The range of the budget for all request bodies: enough for many small ones and a few blocks. One
@@ -57,10 +57,7 @@ impl Limits {
 
         let connections = by_files.clamp(*CONNECTIONS.start(), *CONNECTIONS.end());
         Self {
-            listener: ListenerLimits {
-                connections_max: connections.min(by_memory.max(CONNECTIONS_MIN)),
-                ..ListenerLimits::one_caller(connections)
-            },
+            listener: ListenerLimits::one_caller(connections.min(by_memory.max(CONNECTIONS_MIN))),
             body_bytes: narrow(memory / 4).clamp(*BODY_BYTES.start(), *BODY_BYTES.end()),
         }
     }
@@ -84,6 +81,7 @@ mod tests {
                 (limits.listener.connections_max, limits.body_bytes >> 20),
                 (connections, bodies)
             );
+            assert_eq!(limits.listener.waiting_max, connections);
         }
     }
 }
