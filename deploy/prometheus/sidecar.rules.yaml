@@ -12,3 +12,27 @@ groups:
             `journalctl -u consigner-connect` on the client's machine says what each node answered. If `consigner cluster status` finds
             nothing wrong, look at the network between that machine and the nodes, and at the sidecar's certificate.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersidecarfailsduties
+      - alert: ConsignerSidecarDown
+        # In a job of another name, a sidecar is known by the metrics that it has had.
+        expr: |
+          up{job="consigner-connect"} == 0
+          or up == 0 and on (job, instance) last_over_time(consigner_connect_duties_failed_total[1h])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The sidecar {{ $labels.instance }} does not answer"
+          description: >-
+            If the sidecar is down, its validator client signs nothing, and no node knows of those duties. Run
+            `systemctl status consigner-connect` on the client's machine. If it runs, check the way from Prometheus to its metrics port.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersidecardown
+      - alert: ConsignerSidecarLostNode
+        expr: consigner_connect_nodes_down > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The sidecar {{ $labels.instance }} cannot reach every node"
+          description: >-
+            Its client has fewer nodes to spare than the cluster's status says, so a restart of another node can cost duties.
+            `journalctl -u consigner-connect` on the client's machine names the node and the reason. If `consigner cluster status` shows
+            that node as ready, open the firewalls between the two machines. If the node was replaced, run `consigner apply`.
+          runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersidecarlostnode

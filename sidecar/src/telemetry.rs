@@ -11,6 +11,7 @@ const DUTIES_FAILED: &str = "consigner_connect_duties_failed_total";
 const TRIES: &str = "consigner_connect_tries_total";
 const HEDGES: &str = "consigner_connect_hedges_total";
 const NODE_UP: &str = "consigner_connect_node_up";
+const NODES_DOWN: &str = "consigner_connect_nodes_down";
 const NODE_CURRENT: &str = "consigner_connect_node_current";
 const NODE_FOREIGN: &str = "consigner_connect_node_foreign";
 const RELOADS: &str = "consigner_connect_reloads_total";
@@ -37,6 +38,10 @@ pub(super) fn describe() {
         "Extra attempts started while an earlier one was still unanswered, by outcome (begun, won)"
     );
     describe_gauge!(NODE_UP, "1 while the node answers, by node");
+    describe_gauge!(
+        NODES_DOWN,
+        "How many of the sidecar's present endpoints do not answer"
+    );
     describe_gauge!(
         NODE_CURRENT,
         "1 for the node that is asked first for blocks and attestations, by node"
@@ -100,6 +105,10 @@ pub(super) fn count_reload(ok: bool) {
 
 /// Sets the gauges; call before each scrape.
 pub(super) fn update_gauges(nodes: &Nodes, first: usize) {
+    // An alert cannot count these from `NODE_UP`, which is also 0 for a former endpoint.
+    let down = (0..nodes.len()).filter(|node| nodes.is_down(*node));
+    gauge!(NODES_DOWN).set(down.count() as f64);
+
     for node in 0..nodes.len() {
         let flag = |on: bool| f64::from(u8::from(on));
         gauge!(NODE_UP, "node" => nodes.host_and_port(node)).set(flag(!nodes.is_down(node)));

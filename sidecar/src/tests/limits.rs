@@ -179,6 +179,7 @@ async fn metrics_tell_of_requests_and_nodes() {
         r#"consigner_connect_tries_total{outcome="answered"} "#.to_owned(),
         "consigner_connect_duties_failed_total ".to_owned(),
         "consigner_connect_request_duration_seconds".to_owned(),
+        "consigner_connect_nodes_down ".to_owned(),
         format!("consigner_connect_node_up{{node=\"{server}\"}} 1"),
         format!("consigner_connect_node_current{{node=\"{server}\"}} 1"),
     ] {
