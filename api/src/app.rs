@@ -26,6 +26,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
+pub(crate) const KEYS_ARRIVING: &str = "this node is still importing the keys of its key sources";
+
 /// Everything that the endpoints need.
 pub struct App {
     /// Reads the state and the status.
@@ -97,8 +99,7 @@ impl App {
             .as_ref()
             .is_some_and(|reloader| reloader.are_keys_arriving())
         {
-            let reason = "this node is still importing the keys of its key sources";
-            return Err(ApiError::Unavailable(reason.to_owned()));
+            return Err(ApiError::Unavailable(KEYS_ARRIVING.to_owned()));
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 
 use crate::admission::instance::check_cluster_query;
 use crate::admission::order::NO_HOLDER;
-use crate::app::{App, ListenerState, NodeReadiness};
+use crate::app::{App, KEYS_ARRIVING, ListenerState, NodeReadiness};
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::metrics::{READY, SIGNERS_LOADED};
@@ -28,9 +28,16 @@ pub(crate) const PATHS: [&str; 4] = [UPCHECK, HEALTHCHECK, LEADER, READINESS];
 /// The leader's id, or `none`. With it, a balancer finds the leader without a second check.
 const LEADER_HEADER: HeaderName = HeaderName::from_static("x-consigner-leader");
 
-/// Liveness: answers as long as the process does.
-pub(crate) async fn upcheck() -> impl IntoResponse {
-    ([(CONTENT_TYPE, TEXT)], "OK")
+/// Liveness: answers as long as the process does. Only a stand-in holds it back until its list of keys is complete,
+/// because launchers then start the validator client, and some clients ask for the keys only once.
+pub(crate) async fn upcheck(
+    State(shared): State<Arc<ListenerState>>,
+) -> Result<impl IntoResponse, ApiError> {
+    let reloader = shared.app.reload.as_ref();
+    if reloader.is_some_and(|reloader| reloader.delays_launcher()) {
+        return Err(ApiError::Unavailable(KEYS_ARRIVING.to_owned()));
+    }
+    Ok(([(CONTENT_TYPE, TEXT)], "OK"))
 }
 
 /// Whether a load balancer should send requests here.

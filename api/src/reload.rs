@@ -14,6 +14,11 @@ pub trait Reloader: Send + Sync {
     /// barrier. Must not block.
     fn are_keys_arriving(&self) -> bool;
 
+    /// Whether a stand-in's launcher must still wait with its validator client. Must not block.
+    fn delays_launcher(&self) -> bool {
+        false
+    }
+
     /// Whether the sources may have keys that are yet to be imported, as after a failure. Must not
     /// block.
     fn may_import_more(&self) -> bool {

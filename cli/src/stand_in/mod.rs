@@ -105,11 +105,12 @@ async fn serve(
     stop: impl Future<Output = ()>,
 ) -> CommandResult<()> {
     let config = config::resolve(settings)?.config;
+    let is_restart = volume.is_formed();
     let start = async {
         volume
             .form_once(&sidecar::node_url(&config), config.rules_max)
             .await?;
-        sidecar::prepare(options, volume, &config).await
+        sidecar::prepare(options, volume, &config, is_restart).await
     };
 
     let sidecar = tokio::select! {

@@ -8,6 +8,7 @@ use crate::run::RunArgs;
 use consigner_base::error::one_line;
 use consigner_beacon::check_url;
 use consigner_client::job::usage;
+use consigner_keys::keystore::Kdf;
 use consigner_net::HostAllowlist;
 use consigner_node::config::keys::{KEYS, Key, TABLE};
 use consigner_node::config::web3signer::{self, Converted};
@@ -18,6 +19,8 @@ use consigner_node::serve::network;
 use consigner_node::serve::sources::register::REGISTER_FILE;
 use consigner_postgres::database::PasswordSource;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::thread::available_parallelism;
 
 /// What a launcher asks for.
 pub(super) struct Options {
@@ -145,6 +148,7 @@ impl Options {
         }
         settings.remarks.extend_from_slice(&self.given.remarks);
         self.add_key_sources(&mut settings);
+        decrypt_on_all_cores(&mut settings);
 
         // 0.4.0 wrote this, and `init update` leaves it in a file that was edited.
         let pause = TABLE.cluster.pause_after_outage.path;
@@ -256,4 +260,25 @@ fn parsed<T>(
     let text = settings.text(key.path);
     text.map(|text| parse(&text).ok_or_else(invalid))
         .transpose()
+}
+
+/// The client gets no list of keys until all keystores are open. The pool itself keeps within the memory of the
+/// container and the machine.
+fn decrypt_on_all_cores(settings: &mut Settings) {
+    let decrypt = &TABLE.keys.decrypt;
+    let (threads, memory) = (&decrypt.threads, &decrypt.memory_max);
+    let cores = available_parallelism().map_or(1, NonZeroUsize::get);
+    if cores == 1 || settings.is_set(threads.path) {
+        return;
+    }
+
+    settings.set(threads, &cores.to_string(), settings.origin(threads.path));
+    if !settings.is_set(memory.path) {
+        let mebibytes = cores as u64 * (Kdf::SCRYPT.memory_bytes() >> 20);
+        settings.set(
+            memory,
+            &format!("{mebibytes}MiB"),
+            settings.origin(memory.path),
+        );
+    }
 }

@@ -12,8 +12,8 @@ use consigner_base::error::one_line;
 use consigner_client::job::{failed, usage};
 use consigner_client::{CallError, ClusterClient, QUICK_TIMEOUT, retry};
 use consigner_node::config::Config;
-use consigner_rules::PublicKey;
 use consigner_sidecar::{ConnectError, ConnectOptions, Sidecar};
+use serde::de::IgnoredAny;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -38,10 +38,14 @@ pub(super) fn reachable(mut listen: SocketAddr) -> SocketAddr {
 
 /// Returns the sidecar's options once the node lists its keys. Launchers start the validator client
 /// as soon as the port is open, and some clients ask for the keys only once.
+///
+/// After a restart it is enough that the node can sign, because a running client's duties must not wait for new
+/// keystores. The lists and `/upcheck` are then refused until those are open.
 pub(super) async fn prepare(
     options: &Options,
     volume: &Volume,
     config: &Config,
+    is_restart: bool,
 ) -> CommandResult<ConnectOptions> {
     let mut sidecar = connect_options(options, volume, config)?;
     if let (Some(manager), Some(database)) = (&mut sidecar.key_manager, &options.database) {
@@ -64,11 +68,19 @@ pub(super) async fn prepare(
     }
 
     let nodes = ClusterClient::new(sidecar.endpoints.clone(), &sidecar.tls, 1)?;
-    let list_keys = || async {
-        let answer = nodes.get_json("/api/v1/eth2/publicKeys", QUICK_TIMEOUT);
-        answer.await?.json::<Vec<PublicKey>>()
+    let get = async |path| {
+        nodes
+            .get_json(path, QUICK_TIMEOUT)
+            .await?
+            .json::<IgnoredAny>()
     };
-    if let Err(error) = retry(KEYS_WAIT_MAX, CallError::is_transient, list_keys).await {
+    let can_serve = || async {
+        match get("/api/v1/eth2/publicKeys").await {
+            Err(_) if is_restart && get("/ready").await.is_ok() => Ok(()),
+            listed => listed.map(drop),
+        }
+    };
+    if let Err(error) = retry(KEYS_WAIT_MAX, CallError::is_transient, can_serve).await {
         tracing::warn!(error = one_line(&error), "the node does not list its keys");
     }
     Ok(sidecar)

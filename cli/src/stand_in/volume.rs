@@ -188,17 +188,21 @@ impl Volume {
         Ok(durable::sync_parent(&self.cluster())?)
     }
 
+    pub(super) fn is_formed(&self) -> bool {
+        !self.cluster().join(NOT_FORMED).exists()
+    }
+
     /// Forms the cluster of the running node, unless an earlier start has finished that.
     pub(super) async fn form_once(
         &self,
         node_url: &str,
         rules_max: Option<NonZeroU32>,
     ) -> CommandResult<()> {
-        let marker = self.cluster().join(NOT_FORMED);
-        if !marker.exists() {
+        if self.is_formed() {
             return Ok(());
         }
 
+        let marker = self.cluster().join(NOT_FORMED);
         if let Some(rules) = rules_max {
             let (_, mut policy) = policy::read(&marker).map_err(failed)?;
             policy::fit_to_rules(&mut policy, rules.get(), &notify);

@@ -136,6 +136,11 @@ impl Reloader for ApiReloader {
         sources.is_some_and(|sources| sources.are_keys_arriving())
     }
 
+    fn delays_launcher(&self) -> bool {
+        let sources = self.0.sources.as_ref();
+        sources.is_some_and(|sources| sources.is_stand_in() && sources.are_keys_arriving())
+    }
+
     fn status(&self) -> ReloadStatus {
         let files = self.0.last_reload().clone();
         let Some(sources) = &self.0.sources else {

@@ -257,6 +257,49 @@ async fn a_live_key_from_a_source_is_blocked_and_the_health_check_says_so() {
     launcher.vote_now().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_restarted_stand_in_signs_while_new_keystores_are_being_opened() {
+    let launcher = Launcher::new();
+    let site = &launcher.site;
+    let process = launcher.start(&mut launcher.command(KURTOSIS));
+    launcher.vote_now().await;
+    stop(process);
+
+    // On one thread, their key derivations outlast the test.
+    for new in (1..200).map(interop_secret) {
+        let keystore = Keystore::encrypt(&new, &Password::new("secret"), "", Kdf::Pbkdf2 { c: 2 });
+        let mut keystore: serde_json::Value = keystore.unwrap().to_json().parse().unwrap();
+        keystore["crypto"]["kdf"]["params"]["c"] = json!(1 << 24);
+        site.write(
+            &format!("teku-keys/{}.json", new.public_key()),
+            &keystore.to_string(),
+        );
+        site.write(&format!("teku-secrets/{}.txt", new.public_key()), "secret");
+    }
+
+    let mut command = launcher.command(KURTOSIS);
+    let process = launcher.start(command.env("CONSIGNER_KEYS_DECRYPT_THREADS", "1"));
+    let http = HttpsClient::plain(1).unwrap();
+    for path in [PUBLIC_KEYS, "/upcheck"] {
+        let url = format!("http://{}{path}", site.host(1));
+        let answer = http.request(Method::GET, &url, &[], Vec::new().into(), START);
+        assert_eq!(answer.await.unwrap().status, 503, "{path}");
+    }
+    launcher.vote_now().await;
+    assert!(!site.read("log").contains("does not list its keys"));
+
+    // Nor does a key whose keystore has left sign meanwhile.
+    drop(process);
+    fs::remove_file(site.path(&format!("teku-keys/{}.json", key()))).unwrap();
+    let _process = launcher.start(&mut command);
+    let (status, reason) = launcher.vote(launcher.epoch() + 1, 1).await;
+    assert!(
+        reason.contains("no longer in the key sources"),
+        "{status}: {reason}"
+    );
+}
+
 fn stop(mut process: Process) {
     process.signal(Signal::TERM);
     assert_eq!(process.ended(), Some(0));

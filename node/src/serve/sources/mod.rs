@@ -28,6 +28,7 @@ use consigner_signer::Signer;
 use first_run::FirstRun;
 use parking_lot::{Mutex, MutexGuard};
 use register::Register;
+use run::NewKeystores;
 use state::SourceState;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -137,6 +138,10 @@ impl Sources {
         let mut watched: Arc<[PathBuf]> = Arc::default();
         let mut fingerprint_before = [0; 32];
         let mut is_retry = false;
+        // Nothing signs before the first report, so that must not wait for minutes of decryption. Only a node that
+        // has caught up can tell which keystores are new.
+        let mut reports_first =
+            !self.is_cluster_empty() && self.cluster.barrier(CATCH_UP_TIMEOUT).await.is_ok();
         loop {
             set_running(&mut self.last_run());
             // Take the fingerprint before reading the files, so that a change during the run
@@ -147,7 +152,15 @@ impl Sources {
                 fingerprint_before = fingerprint_of(&watched).await;
             }
 
-            self.import_new(&mut sources).await;
+            if std::mem::take(&mut reports_first) {
+                self.import_new(&mut sources, NewKeystores::Defer).await;
+                if sources.iter().any(SourceState::is_due) {
+                    self.report(&mut sources).await;
+                }
+            }
+            if sources.iter().any(SourceState::is_due) {
+                self.import_new(&mut sources, NewKeystores::Import).await;
+            }
             let status = state::status(&sources);
             let is_reported = self.report(&mut sources).await;
             *self.first_run.lock() = FirstRun::Ended;
@@ -156,6 +169,10 @@ impl Sources {
                 .wait_until_due(&mut sources, &watched, fingerprint_before, is_reported)
                 .await;
         }
+    }
+
+    pub(super) const fn is_stand_in(&self) -> bool {
+        self.register.is_some()
     }
 
     pub(super) fn are_keys_arriving(&self) -> bool {

@@ -129,7 +129,7 @@ impl Sources {
             .iter()
             .map(|source| (source.kind, source.contents()))
             .collect();
-        let is_stand_in = self.register.is_some();
+        let is_stand_in = self.is_stand_in();
 
         self.cluster.read(|state| {
             let records = state.key_sources();

@@ -12,7 +12,7 @@ use consigner_api::audit::{self, AuditError};
 use consigner_base::error::one_line;
 use consigner_key_services::fetcher;
 use consigner_keys::KeystoreError;
-use consigner_keys::source::{Loaded, Loading, Outcome, Progress, SourceError};
+use consigner_keys::source::{Candidate, Loaded, Loading, Outcome, Progress, SourceError};
 use consigner_rules::PublicKey;
 use consigner_rules::key_sources::SourceKind;
 use consigner_signer::{ImportCandidate, ImportResult, ImportStatus};
@@ -26,12 +26,24 @@ const IMPORT_BATCH_SIZE: usize = 100;
 /// A secret to import, with its origin.
 type PendingImport = (String, ImportCandidate);
 
+/// What a run does with a keystore in a directory, if it names a key that the cluster lacks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NewKeystores {
+    Import,
+    /// Leaves its source due, so that the next run imports it.
+    Defer,
+}
+
 impl Sources {
-    pub(super) async fn import_new(self: &Arc<Self>, sources: &mut [SourceState]) {
+    pub(super) async fn import_new(
+        self: &Arc<Self>,
+        sources: &mut [SourceState],
+        new: NewKeystores,
+    ) {
         let mut summary = Summary::default();
         for source in sources {
             if source.is_due() {
-                self.import_from(source, &mut summary).await;
+                self.import_from(source, new, &mut summary).await;
                 source.record(std::mem::take(&mut summary.reading));
                 if !source.contents().is_complete {
                     tracing::warn!(
@@ -46,8 +58,13 @@ impl Sources {
         summary.log();
     }
 
-    async fn import_from(self: &Arc<Self>, state: &SourceState, summary: &mut Summary) {
-        let gathered = source::gather_except(
+    async fn import_from(
+        self: &Arc<Self>,
+        state: &SourceState,
+        new: NewKeystores,
+        summary: &mut Summary,
+    ) {
+        let mut gathered = source::gather_except(
             &state.config,
             state.config.loose_files(),
             &state.settled_origins(),
@@ -82,6 +99,18 @@ impl Sources {
                     || sources.config.awaits_history
             }
         };
+        if new == NewKeystores::Defer && state.is_watched() {
+            let is_new = |candidate: &mut Candidate| {
+                candidate
+                    .public_key
+                    .is_some_and(|key| !skips_decryption(&key))
+            };
+            for candidate in gathered.candidates.extract_if(.., is_new) {
+                summary
+                    .reading
+                    .defer(candidate.origin, candidate.public_key);
+            }
+        }
         let mut loading = Loading::new(
             gathered.candidates,
             self.decrypt.clone(),

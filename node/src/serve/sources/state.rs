@@ -55,9 +55,24 @@ pub(super) struct Reading {
     pub(super) unreadable: Option<Entry>,
     pub(super) keys: Vec<Entry>,
     pub(super) contents: Contents,
+    has_deferred: bool,
 }
 
 impl Reading {
+    /// Leaves a keystore to the next run. Until then its key counts as present, but not as offered.
+    pub(super) fn defer(&mut self, origin: String, key: Option<PublicKey>) {
+        self.has_deferred = true;
+        let failure = Failure {
+            key,
+            why: "it is not decrypted yet".to_owned(),
+            is_transient: true,
+        };
+        self.keys.push(Entry {
+            origin,
+            failure: Some(failure),
+        });
+    }
+
     fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.unreadable.iter().chain(&self.keys)
     }
@@ -235,6 +250,9 @@ impl SourceState {
         self.reading.contents.is_complete = failed.iter().all(Option::is_some);
         self.reading.contents.unusable = failed.into_iter().flatten().collect();
 
+        if self.reading.has_deferred {
+            return;
+        }
         self.pause = (self.pause * 2).clamp(1, PAUSE_MAX);
         self.due_in = self
             .reading
