@@ -3,6 +3,7 @@
 use crate::progress::Progress;
 use consigner_base::bail;
 use consigner_base::error::Result;
+use consigner_client::records::KeySelection;
 use consigner_postgres::archive::{Archive, ArchiveDb, ArchivedCluster, Gap};
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::primitives::ClusterId;
@@ -33,31 +34,34 @@ impl Database {
     }
 }
 
-/// Passes every row of a cluster to `visit`, in log order, and returns its gaps.
+/// Passes a cluster's events and the selected validators' other rows to `visit`, in log order, and returns its gaps.
 pub(super) async fn read_rows(
     archive: &mut Archive,
     cluster: &ArchivedCluster,
+    selection: &KeySelection,
     mut visit: impl FnMut(ArchiveRow) -> Result<()>,
 ) -> Result<Vec<Gap>> {
     let Some(head) = archive.head(cluster).await? else {
         return Ok(Vec::new());
     };
 
-    let mut progress = Progress::new("read", "rows", head.rows);
+    let validators = match selection {
+        KeySelection::All => None,
+        KeySelection::These(keys) => Some(&keys[..]),
+    };
+    let mut progress = Progress::new("read", "log entries", head.index);
     let mut last_index = 0;
-    let mut rows_read = 0;
 
     loop {
         let rows = archive
-            .rows_after(cluster, last_index, head.index, PAGE_ROWS)
+            .rows_for(cluster, validators, last_index, head.index, PAGE_ROWS)
             .await?;
         let Some(last) = rows.last() else {
             return Ok(archive.gaps(cluster).await?);
         };
 
         last_index = last.index;
-        rows_read += rows.len() as u64;
         rows.into_iter().try_for_each(&mut visit)?;
-        progress.update(rows_read);
+        progress.update(last_index);
     }
 }

@@ -132,6 +132,8 @@ async fn export_database(
     selection: &KeySelection,
 ) -> Result<Export> {
     use super::database::{Database, read_rows};
+    use consigner_postgres::archive::filter::RowFilter;
+
     let Database {
         mut archive,
         clusters,
@@ -146,9 +148,13 @@ async fn export_database(
     let mut origins = super::origin::Origins::default();
     for archived in &clusters {
         let cluster = &archived.cluster_id;
-        let mut newest_row_ms = None;
-        let gaps = read_rows(&mut archive, archived, |row| {
-            newest_row_ms = Some(row.proposed_at_ms);
+        // Asked first, so that the file covers at least the time that it names.
+        let newest = RowFilter {
+            max: 1,
+            ..RowFilter::default()
+        };
+        let newest_row = archive.show(archived, &newest).await?.pop();
+        let gaps = read_rows(&mut archive, archived, selection, |row| {
             origins.add(&row.change);
             export.exporter.add_change(&row.change)
         })
@@ -169,10 +175,10 @@ async fn export_database(
             export.missing.extend(missing_histories);
         }
 
-        export.notes.extend(newest_row_ms.map(|ms| {
+        export.notes.extend(newest_row.map(|row| {
             format!(
                 "cluster {cluster}: the newest row is from {}; later signatures are not included",
-                format_ms(ms)
+                format_ms(row.proposed_at_ms)
             )
         }));
     }

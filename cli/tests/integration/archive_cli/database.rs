@@ -330,6 +330,13 @@ fn exported(place: &Place, key: PublicKey) {
     );
     assert_eq!(targets(&live, &key), targets(&alone, &key));
     assert_eq!(live.reduce(), alone.reduce());
+
+    let (file, pubkey) = (place.text("one.json"), key.to_string());
+    let flags = ["--to", &file, "--pubkey", &pubkey];
+    archive_json(&Place::on_reader(&reader, &["export"], &flags), 0);
+    let one = interchange(Path::new(&file));
+    assert_eq!(one.validators().len(), 1);
+    assert_eq!(one.validators()[&key], alone.validators()[&key]);
 }
 
 /// Imports the views as if they were Web3Signer's database; the cluster already knows all their

@@ -3,6 +3,7 @@
 //! Each call is one read-only transaction on one snapshot. Only [`super::verify()`] proves that
 //! nothing is missing.
 
+use consigner_rules::PublicKey;
 use consigner_rules::archive::ArchiveRow;
 use serde::Serialize;
 use tokio_postgres::types::Type;
@@ -16,6 +17,9 @@ const GAPS: &str = "SELECT g.after_index, g.last_index, g.reason, g.written_by,
         (extract(epoch FROM g.written_at) * 1000)::bigint,
         (SELECT count(*) FROM consigner.baselines b WHERE b.cluster = g.cluster AND b.last_index = g.last_index)
     FROM consigner.gaps g WHERE g.cluster = $1 ORDER BY g.last_index";
+
+/// Uses each table's index by validator.
+const OF_VALIDATORS: &str = "AND t.validator = ANY (ARRAY(SELECT k.id FROM consigner.validators k WHERE k.public_key = ANY ($5)))";
 
 /// Entries whose rows are lost on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -44,13 +48,26 @@ impl Archive {
         upto: u64,
         max: usize,
     ) -> Result<Vec<ArchiveRow>, ArchiveError> {
+        self.rows_for(cluster, None, after, upto, max).await
+    }
+
+    /// Like [`Self::rows_after`], but with the signatures and refusals of only these `validators`, if there is a
+    /// list. All events are returned, because they are few, and one event can concern every validator.
+    pub async fn rows_for(
+        &mut self,
+        cluster: &ArchivedCluster,
+        validators: Option<&[PublicKey]>,
+        after: u64,
+        upto: u64,
+        max: usize,
+    ) -> Result<Vec<ArchiveRow>, ArchiveError> {
         let range = (
             cluster.id,
             saturating_bigint(after),
             saturating_bigint(upto),
         );
         let transaction = self.begin_read("read rows").await?;
-        read_whole_entries(&transaction, range, max.max(1)).await
+        read_whole_entries(&transaction, range, validators, max.max(1)).await
     }
 
     /// The gaps of a cluster, in log order.
@@ -94,9 +111,11 @@ pub(super) type Range = (i32, i64, i64);
 async fn read_whole_entries(
     transaction: &Transaction<'_>,
     range: Range,
+    validators: Option<&[PublicKey]>,
     max: usize,
 ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-    let mut rows = read_first_rows(transaction, range, Some(max.saturating_add(1))).await?;
+    let mut rows =
+        read_first_rows(transaction, range, validators, Some(max.saturating_add(1))).await?;
     if let Some(first_omitted_index) = rows.get(max).map(|row| row.index) {
         // The rows that were read may end in the middle of an entry. Drop that entry, or read all
         // of it if it is the only one.
@@ -106,6 +125,7 @@ async fn read_whole_entries(
             rows = read_first_rows(
                 transaction,
                 (cluster, first_omitted_index - 1, first_omitted_index),
+                validators,
                 None,
             )
             .await?;
@@ -121,23 +141,40 @@ async fn read_whole_entries(
 async fn read_first_rows(
     transaction: &Transaction<'_>,
     (cluster, after, upto): Range,
+    validators: Option<&[PublicKey]>,
     max: Option<usize>,
 ) -> Result<Vec<Stored>, ArchiveError> {
     let limit = max.map(|max| i64::try_from(max).unwrap_or(i64::MAX));
-    let values: [Parameter<'_>; 4] = [
+    let keys: Vec<&[u8]> = validators
+        .into_iter()
+        .flatten()
+        .map(|key| &key.0[..])
+        .collect();
+    let values: [Parameter<'_>; 5] = [
         (&cluster, Type::INT4),
         (&after, Type::INT8),
         (&upto, Type::INT8),
         (&limit, Type::INT8),
+        (&keys, Type::BYTEA_ARRAY),
     ];
 
     let mut rows = Vec::new();
     for table in Table::ALL {
+        let has_events = matches!(
+            table,
+            Table::KeyEvents | Table::PolicyEvents | Table::ClusterEvents
+        );
+        let (condition, values) = if validators.is_some() && !has_events {
+            (OF_VALIDATORS, &values[..])
+        } else {
+            ("", &values[..4])
+        };
         let sql = format!(
-            "{} WHERE t.cluster = $1 AND t.log_index > $2 AND t.log_index <= $3 ORDER BY t.log_index, t.ordinal LIMIT $4",
+            "{} WHERE t.cluster = $1 AND t.log_index > $2 AND t.log_index <= $3 {condition} \
+             ORDER BY t.log_index, t.ordinal LIMIT $4",
             select(table)
         );
-        for row in transaction.query(&sql, &values).await? {
+        for row in transaction.query(&sql, values).await? {
             rows.push(Stored::of(table, &row)?);
         }
     }

@@ -56,6 +56,24 @@ async fn rows_come_back_whole_and_in_order() {
         .unwrap();
     assert!(!middle.is_empty() && middle.iter().all(|row| (701..=800).contains(&row.index)));
 
+    let one = rows
+        .iter()
+        .find_map(|row| row.change.signed())
+        .unwrap()
+        .public_key;
+    let is_wanted = |row: &&ArchiveRow| match Projection::of(&row.change) {
+        Projection::Event(..) => true,
+        request @ (Projection::Signed(_) | Projection::Refused(_)) => {
+            request.public_key() == Some(&one)
+        }
+    };
+    let expected: Vec<_> = rows.iter().filter(is_wanted).cloned().collect();
+    let found = archive
+        .rows_for(&cluster, Some(&[one, key(250)]), 0, mark.index, 100_000)
+        .await;
+    assert!(expected.len() < rows.len());
+    assert_eq!(found.unwrap(), expected);
+
     questions(&mut archive, &cluster, &rows).await;
 
     // A reader cannot write; a range beyond the end returns what exists.
