@@ -105,6 +105,8 @@ async fn pings_find_a_new_connection_before_a_scout_is_due() {
     let world = World::new();
     for count in 1..=2 {
         let (sidecar, links) = sidecar_over(&world, count, Duration::ZERO, TRY_TIMEOUT).await;
+        // A request waits for the first probes, so their answers must have arrived before the links freeze.
+        assert!(is_signed(&world.sign(&sidecar).await));
         for link in &links {
             link.freezes.send_replace(());
         }
