@@ -1,7 +1,7 @@
 //! Asks the operator to confirm irreversible actions, with `--yes` or by typing "yes".
 
 use crate::exit::CommandResult;
-use crate::output;
+use crate::{output, progress};
 use consigner_client::job::{failed, usage};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, IsTerminal as _};
@@ -20,7 +20,7 @@ pub(crate) fn require_confirmation(yes: bool, question: &str) -> CommandResult<(
     }
 
     output::stderr_line(&format!("{question} Type \"yes\" to go on:"));
-    match read_answer() {
+    match progress::interrupt(read_answer) {
         Some(word) if word.trim() == "yes" => Ok(()),
         Some(_) => Err(failed("nothing was changed")),
         None => Err(usage(

@@ -7,7 +7,6 @@ use crate::output::{self, cell, escaped};
 use crate::progress::{Progress, format_duration};
 use consigner_client::job::JobResult;
 use consigner_keys::source::Progress as Decryption;
-use consigner_node::serve::logging;
 #[cfg(feature = "postgres")]
 use consigner_operator_keys::moves::describe_validators;
 use consigner_operator_keys::{Console, Event, KeyOutcome, MoveOutcome, Question, Stage};
@@ -59,18 +58,10 @@ impl Terminal {
     }
 
     pub fn result(&self, text: &str) {
-        self.end_progress();
         match self.results {
             Results::Stdout => output::line(text),
-            Results::Stderr => text.lines().for_each(logging::plain),
+            Results::Stderr => text.lines().for_each(output::plain_stderr_line),
             Results::Hidden => {}
-        }
-    }
-
-    /// Clears the line that shows the progress, so that other output starts on an empty one.
-    pub fn end_progress(&self) {
-        for progress in [&self.decryption, &self.rewrap] {
-            progress.borrow_mut().iter_mut().for_each(Progress::finish);
         }
     }
 
@@ -128,12 +119,10 @@ impl Console for Terminal {
             Event::MoveWarning(warning) => format!("WARNING: {warning}"),
             Event::Moving(count, stage) => format!("{count} validators: {}", describe_stage(stage)),
         };
-        self.end_progress();
         output::stderr_line(&line);
     }
 
     fn confirm(&self, question: Question<'_>) -> JobResult<()> {
-        self.end_progress();
         match question {
             Question::Unconfirmed(keys) => self.confirm_keys(keys, &format!(
                 "Too few holders confirm them, so the log alone says that the {} keys above are the cluster's. \

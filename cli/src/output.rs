@@ -1,13 +1,24 @@
 //! What commands print: results on stdout, errors on stderr.
 
-pub use consigner_base::output::{line, shell_path, shell_word, table};
+pub use consigner_base::output::{shell_path, shell_word, table};
+
+use crate::progress;
 
 /// What every line on stderr begins with.
 pub const STDERR_PREFIX: &str = "consigner: ";
 
+/// Prints one line of a command's result.
+pub fn line(text: &str) {
+    progress::interrupt(|| consigner_base::output::line(text));
+}
+
 /// Prints one line to stderr, prefixed with the program's name.
 pub fn stderr_line(text: &str) {
-    consigner_node::serve::logging::plain(&format!("{STDERR_PREFIX}{text}"));
+    plain_stderr_line(&format!("{STDERR_PREFIX}{text}"));
+}
+
+pub fn plain_stderr_line(text: &str) {
+    progress::interrupt(|| consigner_node::serve::logging::plain(text));
 }
 
 /// Prints a value as indented JSON.

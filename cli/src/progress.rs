@@ -2,13 +2,106 @@
 //! seconds in a log.
 
 use std::io::{IsTerminal as _, Write as _};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+/// After this long without any output, an operator wonders whether the command hangs.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The update interval on a terminal: frequent enough to look responsive, at negligible cost.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The update interval when stderr is not a terminal, where every update adds a line.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The terminal's last line, which all output shares.
+static SCREEN: Mutex<Screen> = Mutex::new(Screen {
+    has_progress: false,
+    written_at: None,
+});
+
+struct Screen {
+    has_progress: bool,
+    /// When something other than a [`Busy`] was last written.
+    written_at: Option<Instant>,
+}
+
+impl Screen {
+    fn lock() -> MutexGuard<'static, Self> {
+        SCREEN.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces the line of progress. An empty `text` removes it.
+    fn draw(&mut self, text: &str) {
+        if std::mem::replace(&mut self.has_progress, !text.is_empty()) || self.has_progress {
+            // Returns to the start of the line, and erases the rest of the old text.
+            let _closed_by_the_reader = write!(std::io::stderr(), "\r{text}\u{1b}[K");
+        }
+    }
+}
+
+/// Runs `write` on an empty line, and shows no progress until it returns. `write` must not call this again.
+pub fn interrupt<T>(write: impl FnOnce() -> T) -> T {
+    let mut screen = Screen::lock();
+    screen.draw("");
+    let result = write();
+    screen.written_at = Some(Instant::now());
+    result
+}
+
+/// Says on a terminal what a command is at and for how long, whenever it is silent, until this is dropped. It is
+/// for work that has no count.
+pub struct Busy {
+    /// Dropping the sender ends the thread.
+    ticker: Option<(mpsc::Sender<()>, std::thread::JoinHandle<()>)>,
+}
+
+impl Busy {
+    pub fn at(work: &'static str) -> Self {
+        let start = || {
+            let (sender, receiver) = mpsc::channel();
+            (sender, std::thread::spawn(move || tick(work, &receiver)))
+        };
+        Self {
+            ticker: std::io::stderr().is_terminal().then(start),
+        }
+    }
+
+    pub fn run<T>(self, work: impl FnOnce() -> T) -> T {
+        work()
+    }
+
+    pub async fn wait<T>(self, work: impl Future<Output = T>) -> T {
+        work.await
+    }
+}
+
+fn tick(work: &str, end: &mpsc::Receiver<()>) {
+    let started_at = Instant::now();
+    while end.recv_timeout(TERMINAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        let mut screen = Screen::lock();
+        let silent_since = screen
+            .written_at
+            .map_or(started_at, |at| at.max(started_at));
+        if silent_since.elapsed() >= SILENCE_MAX {
+            screen.draw(&format!(
+                "{work}, {}",
+                format_duration(started_at.elapsed())
+            ));
+        }
+    }
+    Screen::lock().draw("");
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        if let Some((sender, thread)) = self.ticker.take() {
+            drop(sender);
+            let _only_draws = thread.join();
+        }
+    }
+}
 
 /// A progress line. It goes to stderr, so that stdout holds only the command's result.
 pub struct Progress {
@@ -18,7 +111,6 @@ pub struct Progress {
     started_at: Instant,
     last_shown_at: Instant,
     is_terminal: bool,
-    has_open_line: bool,
 }
 
 impl Progress {
@@ -34,7 +126,6 @@ impl Progress {
             started_at: now,
             last_shown_at: now,
             is_terminal,
-            has_open_line: false,
         }
     }
 
@@ -63,28 +154,19 @@ impl Progress {
 
         self.last_shown_at = Instant::now();
         let text = text();
-        let mut stderr = std::io::stderr().lock();
-        let _closed_by_the_reader = if self.is_terminal {
-            self.has_open_line = true;
-            // Returns to the start of the line, and erases the rest of the old text.
-            write!(stderr, "\r{text}\u{1b}[K").and_then(|()| stderr.flush())
+        if self.is_terminal {
+            let mut screen = Screen::lock();
+            screen.draw(&text);
+            screen.written_at = Some(self.last_shown_at);
         } else {
-            writeln!(stderr, "{text}")
-        };
-    }
-
-    /// Clears the line, so that further output starts on an empty one.
-    pub fn finish(&mut self) {
-        if std::mem::take(&mut self.has_open_line) {
-            let mut stderr = std::io::stderr().lock();
-            let _closed_by_the_reader = write!(stderr, "\r\u{1b}[K").and_then(|()| stderr.flush());
+            let _closed_by_the_reader = writeln!(std::io::stderr(), "{text}");
         }
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        self.finish();
+        Screen::lock().draw("");
     }
 }
 

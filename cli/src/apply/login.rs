@@ -1,6 +1,7 @@
 //! How `consigner apply` and `consigner restore` reach the machines.
 
 use crate::exit::CommandResult;
+use crate::progress;
 use clap::Args;
 use consigner_client::job::usage;
 use consigner_directory::batch;
@@ -44,6 +45,8 @@ impl LoginArgs {
 }
 
 fn ask_for_password() -> Option<Zeroizing<String>> {
-    let typed = rpassword::prompt_password("consigner: your password for sudo on the hosts: ");
+    let typed = progress::interrupt(|| {
+        rpassword::prompt_password("consigner: your password for sudo on the hosts: ")
+    });
     typed.ok().map(Zeroizing::new)
 }

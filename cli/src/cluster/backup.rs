@@ -11,6 +11,7 @@ use crate::access::AccessArgs;
 use crate::cluster::notices::notify_of_restore;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
+use crate::progress::Busy;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use consigner_base::error::{Context as _, Result};
@@ -111,7 +112,8 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     }
 
     let mut doubts = Vec::new();
-    let Fetched { content, reading } = backup::fetch(&client).await?.take(&mut doubts);
+    let fetched = Busy::at("fetching the backup").wait(backup::fetch(&client));
+    let Fetched { content, reading } = fetched.await?.take(&mut doubts);
     write_backup(&file, &passphrase, content).await?;
     if !doubts.is_empty() {
         report_unconfirmed(&file, &doubts, args.access.json);

@@ -7,6 +7,7 @@ use crate::beacon::{BeaconArgs, JustifiedArgs};
 use crate::doubts;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{self, escaped};
+use crate::progress::Busy;
 use clap::Args;
 use consigner_client::cross_check::resume::Outcome;
 use consigner_directory::restore_record::Record;
@@ -74,7 +75,9 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         no_other_signer: args.no_other_signer,
     };
     let client = args.access.admin_client()?;
-    let resumption = resume(&client, &request, &notify).await?;
+    let resumption = Busy::at("resuming")
+        .wait(resume(&client, &request, &notify))
+        .await?;
     if let Some(dir) = args
         .access
         .init_directory()

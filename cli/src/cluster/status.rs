@@ -5,6 +5,7 @@ mod tables;
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
+use crate::progress::Busy;
 use crate::{durations, output, overview, wrap};
 use clap::Args;
 use consigner_base::error::one_line;
@@ -111,11 +112,15 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     }
 
     if !args.may_stop.is_empty() {
-        return may_stop::main(args, &client).await;
+        return Busy::at("waiting for the nodes")
+            .wait(may_stop::main(args, &client))
+            .await;
     }
 
     let layout = Layout::of(args);
-    let status = poll_until_healthy(&client, !args.access.json, args.wait.unwrap_or_default())
+    let status = poll_until_healthy(&client, !args.access.json, args.wait.unwrap_or_default());
+    let status = Busy::at("waiting for the nodes")
+        .wait(status)
         .await
         .map_err(|error| failed(layout.fit(output::STDERR_PREFIX, one_line(&error))))?;
     if !args.access.print_if_json(&status) {

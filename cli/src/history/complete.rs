@@ -2,6 +2,7 @@
 //! the file covers everything ever signed even if the node has dropped records.
 
 use super::exporter::Exporter;
+use crate::progress::Progress;
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_client::CheckedClient;
@@ -55,6 +56,7 @@ pub(super) async fn export(
     let upto = first_page.upto.clone();
     let mut page = first_page;
     let mut complete_from = 0;
+    let mut progress = Progress::new("read", "log entries", parse_field(&upto)?);
 
     loop {
         if page.node != node {
@@ -70,6 +72,7 @@ pub(super) async fn export(
         complete_from = parse_field::<u64>(&page.complete_from_log_index)?.max(complete_from);
         exporter.add_file(parse_file(&page.interchange)?)?;
         let Some(next) = page.next else { break };
+        progress.update(next.parse().unwrap_or_default());
         let next = history::page(&client, &next, Some(&upto), selection).await?;
         page = next.take(&mut doubts);
     }

@@ -6,6 +6,7 @@ use super::exporter::WEB3SIGNER_NOTE;
 use super::sink::{CANNOT_WRITE, Sink};
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
+use crate::progress::Busy;
 use crate::tags::{parse_tag, some_keys_of};
 use crate::{doubts, output};
 use clap::Args;
@@ -74,7 +75,8 @@ async fn export_minimal(
     to: Option<&Path>,
 ) -> Result<ExportSummary> {
     let mut doubts = Vec::new();
-    let file = history::export(client, selection).await?.take(&mut doubts);
+    let file = Busy::at("reading the history").wait(history::export(client, selection));
+    let file = file.await?.take(&mut doubts);
 
     let mut sink = Sink::new(to, &file.metadata).context(CANNOT_WRITE)?;
     for validator in &file.data {

@@ -9,6 +9,7 @@ use crate::access::AccessArgs;
 use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit};
 use crate::output::escaped;
+use crate::progress::Busy;
 use crate::{doubts, output};
 use clap::{Args, Subcommand};
 use consigner_client::cross_check::{Checked, history};
@@ -164,8 +165,15 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
     };
 
     // A dry run first, to tell the operator how many validators are affected.
-    let mut result =
-        history::raise(&client, &new_marks, &selection, true, args.allow_future).await?;
+    let mut result = Busy::at("comparing the watermarks")
+        .wait(history::raise(
+            &client,
+            &new_marks,
+            &selection,
+            true,
+            args.allow_future,
+        ))
+        .await?;
     if !args.confirm.dry_run {
         confirm_raise(
             &result,
@@ -173,7 +181,8 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
             client.has_threshold_keys(),
             args.confirm.yes,
         )?;
-        result = history::raise(&client, &new_marks, &selection, false, args.allow_future).await?;
+        let raise = history::raise(&client, &new_marks, &selection, false, args.allow_future);
+        result = Busy::at("raising the watermarks").wait(raise).await?;
     }
 
     let mut doubts = Vec::new();

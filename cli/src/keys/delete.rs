@@ -6,6 +6,7 @@ use crate::access::AccessArgs;
 use crate::confirm::confirm_risk;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
+use crate::progress::Busy;
 use clap::Args;
 use consigner_client::cross_check::history::KeySelection;
 use consigner_operator_keys::delete::delete;
@@ -72,8 +73,8 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
         &client,
         &public_keys,
         args.slashing_protection_out.as_deref(),
-    )
-    .await?;
+    );
+    let deletion = Busy::at("deleting the keys").wait(deletion).await?;
 
     print_deletion(args, &public_keys, &deletion);
     // Holders record the deletion of any key, but the log only that of a key which it holds.

@@ -4,6 +4,7 @@ use super::idle;
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
+use crate::progress::Busy;
 use crate::tags::{keys_of, parse_tag};
 use clap::Args;
 use consigner_client::cross_check::{KeyList, ListedKey, ListingEndpoint};
@@ -45,7 +46,9 @@ pub(super) async fn main(args: &ListArgs) -> CommandResult {
     }
 
     let client = args.access.admin_client()?;
-    let mut listing = KeyList::fetch(&client).await;
+    let mut listing = Busy::at("listing the keys")
+        .wait(KeyList::fetch(&client))
+        .await;
     if let Some(tag) = &args.tag {
         let keys: BTreeSet<_> = keys_of(&client, Some(tag)).await?.into_iter().collect();
         listing.data.retain(|key| keys.contains(&key.pubkey));

@@ -4,6 +4,7 @@ use crate::access::AccessArgs;
 use crate::console::Terminal;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
+use crate::progress::Busy;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use consigner_node::config::keys::TABLE;
@@ -50,7 +51,9 @@ pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
         force_new_data_key: args.force_new_data_key,
         patience: args.patience,
     };
-    let result = rewrap(&Terminal::default(), &terms, &client, &mut report).await;
+    let result = Busy::at("rewrapping the keys")
+        .wait(rewrap(&Terminal::default(), &terms, &client, &mut report))
+        .await;
 
     if !args.access.print_if_json(&report) && !report.data_key.is_empty() {
         print_report(&report);

@@ -4,6 +4,7 @@ use super::named::{ChosenKeys, NAMED};
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
+use crate::progress::Busy;
 use crate::tags::{parse_tag, some_keys_of};
 use clap::Args;
 use consigner_client::cross_check::tags;
@@ -44,7 +45,8 @@ pub(super) async fn main(args: &TagArgs) -> CommandResult {
     } else {
         args.keys.all(&client).await?
     };
-    let results = tags::set(&client, args.to.as_deref(), &keys).await?;
+    let results = tags::set(&client, args.to.as_deref(), &keys);
+    let results = Busy::at("tagging the keys").wait(results).await?;
 
     let with_status = |status| results.iter().filter(move |result| result.status == status);
     let unknown = with_status("not_found").count();

@@ -4,7 +4,6 @@ use crate::access::AccessArgs;
 use crate::beacon::exits::{Exitability, Validator};
 use crate::exit::Exit;
 use crate::output::{self, cell};
-use consigner_node::serve::logging;
 use consigner_rules::PublicKey;
 use serde_json::json;
 use std::path::PathBuf;
@@ -73,7 +72,7 @@ impl Outcome {
 /// With `--json` this goes to stderr, because the operator must still see what to confirm.
 pub(super) fn print_plan(rows: &[Row], is_json: bool) {
     let print: fn(&str) = if is_json {
-        logging::plain
+        output::plain_stderr_line
     } else {
         output::line
     };

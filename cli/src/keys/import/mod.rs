@@ -14,6 +14,7 @@ use crate::enclave::describe_encryption;
 use crate::exit::{CommandResult, Exit};
 use crate::history::read_key_list;
 use crate::output;
+use crate::progress::Busy;
 use consigner_client::job::{failed, usage};
 use consigner_operator_keys::import::{ImportReport, ImportRequest, Scope, import};
 use consigner_rules::PublicKey;
@@ -87,7 +88,9 @@ async fn run(args: &CommonArgs, request: &ImportRequest) -> CommandResult {
         .old_holders
         .apply_to(args.access.admin_client()?);
     let terminal = Terminal::new(args.yes, Results::unless_json(args.access.json));
-    let report = import(&client, request, &terminal).await?;
+    let report = Busy::at("importing")
+        .wait(import(&client, request, &terminal))
+        .await?;
     print_report(&report, &terminal);
     args.access.print_if_json(&report);
 
@@ -105,7 +108,6 @@ async fn run(args: &CommonArgs, request: &ImportRequest) -> CommandResult {
 
 /// Prints what follows the lines of the keys.
 pub(crate) fn print_report(report: &ImportReport, terminal: &Terminal) {
-    terminal.end_progress();
     for warning in &report.warnings {
         output::stderr_line(&format!("warning: {warning}"));
     }
