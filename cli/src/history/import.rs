@@ -6,12 +6,13 @@ use super::web3signer;
 use crate::access::AccessArgs;
 use crate::console::warn_of_database;
 use crate::exit::CommandResult;
+use crate::progress::Busy;
 use crate::{doubts, output};
 use clap::Args;
 use consigner_client::cross_check::{Checked, history};
 use consigner_client::{CallError, CheckedClient};
 use consigner_operator_keys::history::read_histories;
-use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
+use consigner_rules::interchange::{Interchange, Warning};
 use consigner_wire::{Data, ImportedHistory};
 use http::StatusCode;
 use std::path::PathBuf;
@@ -29,8 +30,8 @@ Exit codes: 0 all validators merged, 1 nothing merged, 2 usage, 3 done in part (
 reported), no record was found, a key was used by two signers, or too few holders of threshold keys
 have taken the history.";
 
-/// The largest file that is sent unreduced; a node accepts 256 MiB.
-const SENT_BYTES_MAX: usize = 200 << 20;
+/// Of more records than these, about 36 MB, only the newest are sent. A node needs several times that memory for them.
+const SENT_RECORDS_MAX: usize = 250_000;
 
 /// `consigner history import`.
 #[derive(Debug, Args)]
@@ -69,12 +70,15 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
         return web3signer::main(&args.access, &args.db, args.high_watermark, &client).await;
     }
 
-    let file = read_histories(&args.from, &warn_of_database)?;
+    let mut file =
+        Busy::at("reading the history").run(|| read_histories(&args.from, &warn_of_database))?;
     let mut doubts = Vec::new();
-    let mut report = upload(&client, &file, args.allow_future)
+    let upload = upload(&client, &mut file, args.allow_future);
+    let mut report = Busy::at("merging the history")
+        .wait(upload)
         .await?
         .take(&mut doubts);
-    add_unusable_root_warnings(&mut report, &file);
+    add_own_findings(&mut report, &file);
 
     if !args.access.print_if_json(&report) {
         print_import_report(&report);
@@ -96,58 +100,55 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     Ok(doubts::conclude(exit_code(&report), &doubts))
 }
 
-/// Sends the file, or its reduced form if it is too large for the node.
+/// Sends the file in one request, so that the node takes or refuses it as a whole. It is condensed if it is large,
+/// and down to its maxima if the node has too little memory for more.
 async fn upload(
     client: &CheckedClient,
-    file: &Interchange,
+    file: &mut Interchange,
     allow_future: bool,
 ) -> Result<Checked<Data<ImportedHistory>>, CallError> {
-    let text = file.to_json();
-    if text.len() <= SENT_BYTES_MAX {
-        match history::import(client, text.into(), allow_future).await {
-            Err(CallError::Status {
-                status: StatusCode::PAYLOAD_TOO_LARGE,
-                ..
-            }) => {}
-            result => return result,
-        }
+    file.condense(SENT_RECORDS_MAX);
+    let mut result = history::import(client, file.to_json().into(), allow_future).await;
+    if let Err(CallError::Status {
+        status: StatusCode::PAYLOAD_TOO_LARGE,
+        ..
+    }) = result
+    {
+        file.condense(0);
+        result = history::import(client, file.to_json().into(), allow_future).await;
     }
 
-    history::import(client, reduced_text(file).into(), allow_future).await
-}
-
-/// The records that a node would keep.
-fn reduced_text(file: &Interchange) -> String {
-    output::stderr_line(
-        "the file is large: only the newest records of each validator are sent, since only those \
-         are kept",
-    );
-    let mut reduced = Interchange::minimal(*file.genesis_validators_root(), file.reduce());
-    // The node must still see validators without records, and any proof of two signers.
-    let needs_all_records =
-        |report: &ValidatorReport| report.two_signers || report.blocks + report.attestations == 0;
-    for (report, (key, records)) in file.report().iter().zip(file.validators()) {
-        if needs_all_records(report) {
-            reduced.records_mut(*key).clone_from(records);
-        }
+    if file
+        .validators()
+        .values()
+        .any(|records| records.omitted.records > 0)
+    {
+        output::stderr_line(
+            "the file is large: only the newest records of each validator are sent, since only those \
+             are kept",
+        );
     }
-
-    reduced.to_json()
+    result
 }
 
-/// Adds warnings about unusable signing roots. The node cannot warn about them, because it receives
-/// those records with the root already removed.
-fn add_unusable_root_warnings(report: &mut Data<ImportedHistory>, file: &Interchange) {
+/// Adds what the node cannot know, because it has received neither the unusable roots nor the omitted records.
+fn add_own_findings(report: &mut Data<ImportedHistory>, file: &Interchange) {
     for validator in &mut report.data {
-        let records = validator
-            .pubkey
-            .parse()
-            .ok()
-            .and_then(|key| file.validators().get(&key));
-        if let Some(count @ 1..) = records.map(|records| records.unusable_roots) {
+        let key = validator.pubkey.parse().ok();
+        let Some(records) = key.and_then(|key| file.validators().get(&key)) else {
+            continue;
+        };
+
+        let count = records.unusable_roots;
+        let unusable = (count > 0).then_some(Warning::UnusableRoots { count });
+        for warning in records.omitted.warnings.iter().chain(&unusable) {
+            validator.message.push_str(&format!("; warning: {warning}"));
+        }
+        if records.omitted.two_signers && !validator.two_signers {
+            validator.two_signers = true;
             validator
                 .message
-                .push_str(&format!("; warning: {}", Warning::UnusableRoots { count }));
+                .push_str("; two signers ran with this key: stop one of them");
         }
     }
 }

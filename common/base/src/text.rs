@@ -2,10 +2,10 @@
 //! PowerShell write it.
 
 use crate::format::BinaryFormat;
-use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use std::fmt;
 use std::fs::File;
-use std::io;
+use std::io::{self, BufRead as _, Cursor, Read};
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -58,14 +58,7 @@ pub fn read_open(file: &File, bytes_max: u64) -> io::Result<Text> {
 /// Decodes UTF-8 or UTF-16, keeping line endings. Other encodings fail, since the code page cannot
 /// be detected.
 pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
-    // UTF-16 without a byte-order mark shows by the zero bytes in its first characters. A backup
-    // whose passphrase was saved that way opens only if the file is decoded.
-    let encoding = match bytes {
-        [0xff, 0xfe, ..] | [1..=0xff, 0, _, 0, ..] => UTF_16LE,
-        [0xfe, 0xff, ..] | [0, 1..=0xff, 0, _, ..] => UTF_16BE,
-        _ => UTF_8,
-    };
-    let (mut text, result) = decode_valid_prefix(encoding, bytes);
+    let (mut text, result) = decode_valid_prefix(encoding_of(bytes), bytes);
 
     // UTF-32 and binary files may decode without an error, but then the text contains NUL.
     let nul = text.find('\0');
@@ -81,6 +74,84 @@ pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
     let bom_bytes = text.len() - text.trim_start_matches(BYTE_ORDER_MARK).len();
     text.drain(..bom_bytes);
     Ok(text)
+}
+
+fn encoding_of(start: &[u8]) -> &'static Encoding {
+    // UTF-16 without a byte-order mark shows by the zero bytes in its first characters. A backup
+    // whose passphrase was saved that way opens only if the file is decoded.
+    match start {
+        [0xff, 0xfe, ..] | [1..=0xff, 0, _, 0, ..] => UTF_16LE,
+        [0xfe, 0xff, ..] | [0, 1..=0xff, 0, _, ..] => UTF_16BE,
+        _ => UTF_8,
+    }
+}
+
+/// Like [`decode`], for text of any length that holds no secret. It yields UTF-8.
+pub struct Stream<R> {
+    input: R,
+    /// The decoder and the input's format, once its start has been read.
+    start: Option<(Decoder, Option<BinaryFormat>)>,
+    has_ended: bool,
+    line: usize,
+    decoded: Cursor<String>,
+}
+
+impl<R: Read> Stream<R> {
+    const CHUNK_BYTES: u64 = 64 << 10;
+
+    pub fn new(input: R) -> Self {
+        Self {
+            input,
+            start: None,
+            has_ended: false,
+            line: 1,
+            decoded: Cursor::default(),
+        }
+    }
+
+    fn decode_chunk(&mut self) -> io::Result<String> {
+        let mut bytes = Vec::new();
+        self.input
+            .by_ref()
+            .take(Self::CHUNK_BYTES)
+            .read_to_end(&mut bytes)?;
+        self.has_ended = (bytes.len() as u64) < Self::CHUNK_BYTES;
+        let is_first = self.start.is_none();
+        let (decoder, format) = self.start.get_or_insert_with(|| {
+            (
+                encoding_of(&bytes).new_decoder_without_bom_handling(),
+                BinaryFormat::detect(&bytes),
+            )
+        });
+
+        let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+        let mut text = String::with_capacity(capacity.unwrap_or_default());
+        let (result, _) =
+            decoder.decode_to_string_without_replacement(&bytes, &mut text, self.has_ended);
+        let nul = text.find('\0');
+        self.line += text[..nul.unwrap_or(text.len())].matches('\n').count();
+        if nul.is_some() || result != DecoderResult::InputEmpty {
+            return Err(NotText {
+                line: self.line,
+                format: *format,
+            }
+            .into());
+        }
+
+        if is_first {
+            text = text.trim_start_matches(BYTE_ORDER_MARK).to_owned();
+        }
+        Ok(text)
+    }
+}
+
+impl<R: Read> Read for Stream<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.decoded.fill_buf()?.is_empty() && !self.has_ended {
+            self.decoded = Cursor::new(self.decode_chunk()?);
+        }
+        self.decoded.read(buffer)
+    }
 }
 
 /// Decodes Windows-1252, in which every byte is a character.
@@ -121,6 +192,29 @@ mod tests {
 
     fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
         text.encode_utf16().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn a_stream_gives_what_the_whole_gives() {
+        // The chunks end within characters.
+        let long = format!("\u{feff}{}", "ë🔑\n".repeat(30_001));
+        let cut = &long.as_bytes()[..long.len() - 2];
+        for bytes in [
+            long.clone().into_bytes(),
+            utf16(&long, u16::to_le_bytes),
+            utf16(&long, u16::to_be_bytes),
+            [long.as_bytes(), b"\0"].concat(),
+            cut.to_vec(),
+            b"\x1f\x8b\x08\0".to_vec(),
+            Vec::new(),
+        ] {
+            let streamed =
+                io::read_to_string(Stream::new(&bytes[..])).map_err(|error| error.to_string());
+            let whole = decode(&bytes)
+                .map(|text| text.to_string())
+                .map_err(|error| error.to_string());
+            assert!(streamed == whole, "{:?}", streamed.err());
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! sign.
 
 mod complete;
+mod condense;
 mod parse;
 mod raw;
 mod reduce;
@@ -19,6 +20,7 @@ use crate::command::HistoryImport;
 use crate::network::Network;
 use crate::primitives::{Epoch, PublicKey, Root, Slot};
 pub use complete::{Floors, add_change, add_history};
+pub use condense::Omitted;
 pub use report::ValidatorReport;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,11 +30,11 @@ pub use write::adjust_for_other_signers;
 /// The only supported format version. In version 4 and older the same fields had other meanings.
 pub const FORMAT_VERSION: &str = "5";
 
-/// Upper bound of a file, in bytes.
-///
-/// A complete history of 10,000 validators over the 250 epochs that Web3Signer keeps is about 400
-/// MB; parsing needs about twice the size of the text.
-pub const FILE_BYTES_MAX: usize = 512 * 1024 * 1024;
+/// The limit on text that is held in memory whole: a file that is not read as a stream, or one string of a stream.
+pub const TEXT_BYTES_MAX: usize = 512 * 1024 * 1024;
+
+/// The limit on the validators of streamed files. Their newest records still fit into one request to a node.
+pub const VALIDATORS_MAX: usize = 500_000;
 
 /// A validated interchange file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +53,17 @@ pub struct Records {
     /// Roots that were hexadecimal but not 32 bytes long; their records count as records without a
     /// root.
     pub unusable_roots: usize,
+    /// What is known of the older records that [`Self::condense`] has dropped.
+    pub omitted: Omitted,
+}
+
+impl Records {
+    fn append(&mut self, other: Self) {
+        self.blocks.extend(other.blocks);
+        self.attestations.extend(other.attestations);
+        self.unusable_roots += other.unusable_roots;
+        self.omitted.add(other.omitted);
+    }
 }
 
 /// A block that was signed.
@@ -82,6 +95,9 @@ pub enum InterchangeError {
     /// The file is too large, has another version, or violates EIP-3076.
     #[error("{0}")]
     Invalid(String),
+    /// The stream has failed.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
     /// The file is about another chain.
     #[error(
         "the history belongs to the chain {}, but this cluster signs for {}. Export the history \
@@ -129,11 +145,8 @@ impl Interchange {
     pub fn merge(&mut self, other: Self) -> Result<(), InterchangeError> {
         other.check_genesis(&self.genesis_validators_root)?;
 
-        for (public_key, other_records) in other.validators {
-            let records = self.records_mut(public_key);
-            records.blocks.extend(other_records.blocks);
-            records.attestations.extend(other_records.attestations);
-            records.unusable_roots += other_records.unusable_roots;
+        for (public_key, records) in other.validators {
+            self.records_mut(public_key).append(records);
         }
 
         Ok(())

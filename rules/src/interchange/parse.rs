@@ -1,12 +1,18 @@
 //! Parses and validates an [`Interchange`]; reports the first error with its path.
 
-use super::raw::{self, Decimal, List, RawField, Scalar};
+use super::condense::absorb;
+use super::raw::{self, Decimal, FromJson, List, RawField, Scalar};
 use super::{
-    FILE_BYTES_MAX, FORMAT_VERSION, Interchange, InterchangeError, SignedAttestation, SignedBlock,
+    FORMAT_VERSION, Interchange, InterchangeError, Records, SignedAttestation, SignedBlock,
+    TEXT_BYTES_MAX,
 };
-use crate::primitives::{HexError, Root, decode_fixed};
-use serde::de::IgnoredAny;
+use crate::primitives::{HexError, PublicKey, Root, decode_fixed};
+use serde::Deserialize as _;
+use serde::de::{IgnoredAny, SeqAccess};
+use serde_json::Deserializer;
+use std::collections::BTreeMap;
 use std::fmt;
+use std::io::BufRead;
 use std::str::FromStr;
 
 /// Characters of a bad value quoted in an error: enough to recognise it, without exposing more of
@@ -23,131 +29,193 @@ impl Interchange {
     /// (merged); a file embedded in a key manager's delete response.
     pub fn parse(text: impl AsRef<[u8]>) -> Result<Self, InterchangeError> {
         let text = text.as_ref();
-        if text.len() > FILE_BYTES_MAX {
+        if text.len() > TEXT_BYTES_MAX {
             return Err(InterchangeError::Invalid(format!(
-                "the interchange file has {} bytes, more than {FILE_BYTES_MAX}; split it by validators",
+                "the interchange file has {} bytes, more than {TEXT_BYTES_MAX}; split it by validators",
                 text.len()
             )));
         }
 
         // Windows editors prepend a byte-order mark.
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+        Self::validate::<false>(parse_top_level(
+            Deserializer::from_slice(text),
+            first_byte(text),
+            &Path::Root,
+        )?)
+    }
+
+    /// Like [`Self::parse`], for a stream of UTF-8 of any length. Of a long history only the newest records are
+    /// kept; see [`Records::condense`].
+    pub fn read_condensed(mut text: impl BufRead) -> Result<Self, InterchangeError> {
+        let first = first_byte(text.fill_buf()?);
+        Self::validate::<true>(parse_top_level(
+            Deserializer::from_reader(text),
+            first,
+            &Path::Root,
+        )?)
+    }
+
+    fn validate<const CONDENSES: bool>(
+        mut file: raw::File<Entries<CONDENSES>>,
+    ) -> Result<Self, InterchangeError> {
         let root = Path::Root;
-        let mut file = parse_top_level(text, &root)?;
 
         // A key manager's delete response has no metadata, and embeds the file as a string.
         if let (RawField::Missing, RawField::Value(Scalar::Text(embedded))) =
             (&file.metadata, &file.slashing_protection)
         {
-            check_no_failed_deletion(&file.data)?;
-            file = parse_top_level(embedded.as_bytes(), &root.field("slashing_protection"))?;
+            if let RawField::Value(Entries {
+                failed_deletion: Some(index),
+                ..
+            }) = file.data
+            {
+                return Err(root.field("data").index(index).invalid_error(
+                    "the other signer could not delete this key and may still sign with it; delete the \
+                     key from that signer again",
+                ));
+            }
+            let first = first_byte(embedded.as_bytes());
+            file = parse_top_level(
+                Deserializer::from_str(embedded),
+                first,
+                &root.field("slashing_protection"),
+            )?;
         }
 
         let genesis_validators_root = parse_metadata(file.metadata, &root.field("metadata"))?;
-        let mut interchange = Self::new(genesis_validators_root);
-
-        let data_path = root.field("data");
-        let List(validators) = require(file.data, &data_path, "an array")?;
-        for (index, validator) in validators.into_iter().enumerate() {
-            interchange.add_validator(validator, &data_path.index(index))?;
-        }
-
-        Ok(interchange)
-    }
-
-    fn add_validator(
-        &mut self,
-        raw: RawField<raw::Validator>,
-        path: &Path<'_>,
-    ) -> Result<(), InterchangeError> {
-        let validator = require(raw, path, "an object")?;
-        let public_key = parse_hex(
-            validator.pubkey,
-            &path.field("pubkey"),
-            "a public key of 48 bytes as hexadecimal text",
-        )?;
-        let records = self.records_mut(public_key);
-        let unknown_field = validator.unknown_field.as_deref();
-
-        let blocks_path = path.field("signed_blocks");
-        let blocks = parse_record_list(validator.signed_blocks, &blocks_path, unknown_field)?;
-        for (index, raw) in blocks.into_iter().enumerate() {
-            let path = blocks_path.index(index);
-            let block = require(raw, &path, "an object")?;
-            let slot = parse_number(block.slot, &path.field("slot"))?;
-            let signing_root =
-                parse_signing_root(block.signing_root, &path, &mut records.unusable_roots)?;
-            records.blocks.push(SignedBlock { slot, signing_root });
-        }
-
-        let attestations_path = path.field("signed_attestations");
-        let attestations = parse_record_list(
-            validator.signed_attestations,
-            &attestations_path,
-            unknown_field,
-        )?;
-        for (index, raw) in attestations.into_iter().enumerate() {
-            let path = attestations_path.index(index);
-            let vote = require(raw, &path, "an object")?;
-            let source_epoch = parse_number(vote.source_epoch, &path.field("source_epoch"))?;
-            let target_epoch = parse_number(vote.target_epoch, &path.field("target_epoch"))?;
-            let signing_root =
-                parse_signing_root(vote.signing_root, &path, &mut records.unusable_roots)?;
-            records.attestations.push(SignedAttestation {
-                source_epoch,
-                target_epoch,
-                signing_root,
-            });
-        }
-
-        Ok(())
+        Ok(Self {
+            genesis_validators_root,
+            validators: require(file.data, &root.field("data"), "an array")?.validators?,
+        })
     }
 }
 
-fn parse_top_level(text: &[u8], path: &Path<'_>) -> Result<raw::File, InterchangeError> {
-    let file: RawField<raw::File> =
-        serde_json::from_slice(text).map_err(|error| json_error(text, &error))?;
+/// The entries of `data`. They are validated as they come, but their error waits until the whole file is read,
+/// because it counts only if the metadata shows that they are meant as EIP-3076.
+struct Entries<const CONDENSES: bool> {
+    validators: Result<BTreeMap<PublicKey, Records>, InterchangeError>,
+    /// The index of the first key that a key manager has failed to delete.
+    failed_deletion: Option<usize>,
+}
+
+impl<'de, const CONDENSES: bool> FromJson<'de> for Entries<CONDENSES> {
+    fn from_array<A: SeqAccess<'de>>(mut items: A) -> Result<RawField<Self>, A::Error> {
+        let mut validators = Ok(BTreeMap::new());
+        let mut failed_deletion = None;
+        for index in 0.. {
+            let Some(entry) = items.next_element()? else {
+                break;
+            };
+            failed_deletion = failed_deletion.or(is_failed_deletion(&entry).then_some(index));
+            validators = validators.and_then(|mut validators| {
+                let (key, records) =
+                    parse_validator(entry, &Path::Root.field("data").index(index))?;
+                if CONDENSES {
+                    absorb(&mut validators, key, records)?;
+                } else {
+                    validators.entry(key).or_default().append(records);
+                }
+                Ok(validators)
+            });
+        }
+        Ok(RawField::Value(Self {
+            validators,
+            failed_deletion,
+        }))
+    }
+}
+
+fn is_failed_deletion(entry: &RawField<raw::Validator>) -> bool {
+    matches!(
+        entry,
+        RawField::Value(raw::Validator { status: RawField::Value(Scalar::Text(status)), .. })
+            if status.eq_ignore_ascii_case("error")
+    )
+}
+
+fn parse_validator(
+    raw: RawField<raw::Validator>,
+    path: &Path<'_>,
+) -> Result<(PublicKey, Records), InterchangeError> {
+    let validator = require(raw, path, "an object")?;
+    let public_key = parse_hex(
+        validator.pubkey,
+        &path.field("pubkey"),
+        "a public key of 48 bytes as hexadecimal text",
+    )?;
+    let mut records = Records::default();
+    let unknown_field = validator.unknown_field.as_deref();
+
+    let blocks_path = path.field("signed_blocks");
+    let blocks = parse_record_list(validator.signed_blocks, &blocks_path, unknown_field)?;
+    for (index, raw) in blocks.into_iter().enumerate() {
+        let path = blocks_path.index(index);
+        let block = require(raw, &path, "an object")?;
+        let slot = parse_number(block.slot, &path.field("slot"))?;
+        let signing_root =
+            parse_signing_root(block.signing_root, &path, &mut records.unusable_roots)?;
+        records.blocks.push(SignedBlock { slot, signing_root });
+    }
+
+    let attestations_path = path.field("signed_attestations");
+    let attestations = parse_record_list(
+        validator.signed_attestations,
+        &attestations_path,
+        unknown_field,
+    )?;
+    for (index, raw) in attestations.into_iter().enumerate() {
+        let path = attestations_path.index(index);
+        let vote = require(raw, &path, "an object")?;
+        let source_epoch = parse_number(vote.source_epoch, &path.field("source_epoch"))?;
+        let target_epoch = parse_number(vote.target_epoch, &path.field("target_epoch"))?;
+        let signing_root =
+            parse_signing_root(vote.signing_root, &path, &mut records.unusable_roots)?;
+        records.attestations.push(SignedAttestation {
+            source_epoch,
+            target_epoch,
+            signing_root,
+        });
+    }
+
+    Ok((public_key, records))
+}
+
+fn first_byte(text: &[u8]) -> Option<u8> {
+    text.trim_ascii_start().first().copied()
+}
+
+/// Parses one JSON document, whose first byte that is no space is `first`.
+fn parse_top_level<'de, Data: FromJson<'de>>(
+    mut json: Deserializer<impl serde_json::de::Read<'de>>,
+    first: Option<u8>,
+    path: &Path<'_>,
+) -> Result<raw::File<Data>, InterchangeError> {
+    let file = RawField::deserialize(&mut json).map_err(|error| json_error(first, error, false))?;
+    if let Err(error) = json.end() {
+        let has_second_document = IgnoredAny::deserialize(&mut json).is_ok();
+        return Err(json_error(first, error, has_second_document));
+    }
     require(file, path, "an object")
 }
 
-fn json_error(text: &[u8], error: &serde_json::Error) -> InterchangeError {
+fn json_error(
+    first: Option<u8>,
+    error: serde_json::Error,
+    has_second_document: bool,
+) -> InterchangeError {
     let location = format!("line {} column {}", error.line(), error.column());
-    let mut documents = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
-    let mut read_next_document = || documents.next().is_some_and(|document| document.is_ok());
-
-    InterchangeError::Json(match text.trim_ascii_start().first() {
-        None => "is empty".to_owned(),
+    InterchangeError::Json(match first {
+        _ if error.is_io() => return InterchangeError::Io(error.into()),
+        None if error.is_eof() => "is empty".to_owned(),
         Some(b'<') => "is a web page or XML, not JSON".to_owned(),
-        Some(_) if error.is_eof() => format!("is truncated: its JSON ends at {location}"),
-        Some(_) if error.is_data() => format!("has the same field twice, at {location}"),
-        Some(b'{') if read_next_document() && read_next_document() => {
+        _ if error.is_eof() => format!("is truncated: its JSON ends at {location}"),
+        _ if error.is_data() => format!("has the same field twice, at {location}"),
+        Some(b'{') if has_second_document => {
             format!("holds a second document at {location}: put each into a file of its own")
         }
-        Some(_) => format!("is not valid JSON at {location}"),
+        _ => format!("is not valid JSON at {location}"),
     })
-}
-
-/// Rejects a key manager response that reports a failed deletion.
-fn check_no_failed_deletion(data: &RawField<List<raw::Validator>>) -> Result<(), InterchangeError> {
-    let RawField::Value(List(keys)) = data else {
-        return Ok(());
-    };
-
-    let has_failed = |key: &RawField<raw::Validator>| match key {
-        RawField::Value(raw::Validator {
-            status: RawField::Value(Scalar::Text(status)),
-            ..
-        }) => status.eq_ignore_ascii_case("error"),
-        RawField::Value(_) | RawField::Missing | RawField::Null | RawField::Other(_) => false,
-    };
-
-    match keys.iter().position(has_failed) {
-        Some(index) => Err(Path::Root.field("data").index(index).invalid_error(
-            "the other signer could not delete this key and may still sign with it; delete the \
-             key from that signer again",
-        )),
-        None => Ok(()),
-    }
 }
 
 /// Checks the version first: the fields of another version may have other names.

@@ -8,6 +8,9 @@ use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAcces
 use std::fmt;
 use std::marker::PhantomData;
 
+/// The limit on one list of records: the votes of 48 years.
+const RECORDS_MAX: usize = 4_000_000;
+
 /// The value found where a `T` is expected.
 #[derive(Debug, Default)]
 pub(super) enum RawField<T> {
@@ -34,14 +37,16 @@ pub(super) enum Scalar {
 #[derive(Debug)]
 pub(super) struct Decimal(pub(super) Result<u64, String>);
 
-/// The whole file.
-#[derive(Debug, Default, serde::Deserialize)]
-#[serde(default)]
-pub(super) struct File {
+/// The whole file. `Data` takes in the validators one by one, so that their JSON is not held all at once.
+#[derive(Debug, serde::Deserialize)]
+#[serde(bound = "Data: FromJson<'de>")]
+pub(super) struct File<Data> {
+    #[serde(default)]
     pub(super) metadata: RawField<Metadata>,
-    pub(super) data: RawField<List<Validator>>,
+    #[serde(default)]
+    pub(super) data: RawField<Data>,
     /// The embedded file in a key manager's response to `DELETE /eth/v1/keystores`.
-    #[serde(alias = "slashingProtection")]
+    #[serde(default, alias = "slashingProtection")]
     pub(super) slashing_protection: RawField<Scalar>,
 }
 
@@ -94,7 +99,7 @@ enum RecordField {
 pub(super) struct List<T>(pub(super) Vec<RawField<T>>);
 
 /// Which JSON types can be a `Self`; everything else becomes [`RawField::Other`].
-trait FromJson<'de>: Sized {
+pub(super) trait FromJson<'de>: Sized {
     /// Whether all required fields are present.
     fn has_required_fields(&self) -> bool {
         true
@@ -160,6 +165,12 @@ impl<'de, T: FromJson<'de>> FromJson<'de> for List<T> {
                 break;
             }
 
+            if list.len() == RECORDS_MAX {
+                while items.next_element::<IgnoredAny>()?.is_some() {}
+                return Ok(RawField::Other(
+                    "one with over 4,000,000 records; put the rest into a further entry",
+                ));
+            }
             list.push(item);
             if !has_required_fields {
                 // This item causes the file to be rejected, so discard the rest.
@@ -173,10 +184,6 @@ impl<'de, T: FromJson<'de>> FromJson<'de> for List<T> {
 
 // Hand-written, because serde buffers the full content of unknown fields when it collects them.
 impl<'de> FromJson<'de> for Validator {
-    fn has_required_fields(&self) -> bool {
-        matches!(self.pubkey, RawField::Value(_)) || matches!(self.status, RawField::Value(_))
-    }
-
     fn from_object<A: MapAccess<'de>>(mut entries: A) -> Result<RawField<Self>, A::Error> {
         let mut validator = Self::default();
         while let Some(name) = entries.next_key::<String>()? {
@@ -251,7 +258,7 @@ impl<T> RawField<T> {
     }
 }
 
-impl<'de> FromJson<'de> for File {
+impl<'de, Data: FromJson<'de>> FromJson<'de> for File<Data> {
     fn from_object<A: MapAccess<'de>>(entries: A) -> Result<RawField<Self>, A::Error> {
         Self::deserialize(MapAccessDeserializer::new(entries)).map(RawField::Value)
     }

@@ -56,9 +56,11 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
         .attestations
         .iter()
         .map(|vote| (vote.target_epoch, vote.signing_root));
-    let two_signers = warnings.iter().any(Warning::is_proven_surround)
+    let two_signers = records.omitted.two_signers
+        || warnings.iter().any(Warning::is_proven_surround)
         || has_conflicting_roots(blocks)
         || has_conflicting_roots(votes);
+    warnings.extend(&records.omitted.warnings);
 
     ValidatorReport {
         public_key,

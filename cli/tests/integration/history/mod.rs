@@ -111,7 +111,7 @@ fn assert_schema(text: &[u8]) {
 #[test]
 #[ignore = "slow"]
 fn a_file_too_large_for_a_node_keeps_its_newest_records_and_its_warnings() {
-    /// With their roots, these take more than the 200 MiB that the command sends at most.
+    /// With their roots, these take more than a node accepts.
     const VOTES: u64 = 1_800_000;
 
     let dir = tempfile::tempdir().unwrap();

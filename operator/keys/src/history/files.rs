@@ -4,20 +4,25 @@ use consigner_base::format::BinaryFormat;
 use consigner_base::{file, text};
 use consigner_client::job::{JobError, JobResult, failed, usage};
 use consigner_keys::source::{looks_like_history, looks_like_keystore};
-use consigner_rules::interchange::{FILE_BYTES_MAX, Interchange};
+use consigner_rules::interchange::{Interchange, InterchangeError, TEXT_BYTES_MAX};
 use serde::de::IgnoredAny;
-use std::io;
+use std::fs::File;
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 /// The maximum directory depth, which also stops symbolic link loops.
 const DEPTH_MAX: usize = 4;
+
+/// The limit on a file that is read whole, to learn what else it is. It exceeds the deposit data of 100,000 keys.
+const OTHER_FILE_BYTES_MAX: u64 = 128 << 20;
 
 /// Words in the names of files that are not histories, and that clients routinely leave empty or compress. Such
 /// files are skipped. Any other empty or compressed file is taken for a failed or packed export.
 const NON_HISTORY_NAME_PARTS: &[&str] =
     &["lock", "journal", "wal", "shm", "log", "pass", "password"];
 
-/// Merges these files and directories into one interchange.
+/// Merges these files and directories into one interchange. They are read as streams, and of a long history only
+/// the newest records are kept.
 ///
 /// A single unusable file fails the whole call, because a validator whose history is skipped could
 /// sign slashable messages. Only a client's own database is skipped, and passed to `on_database`.
@@ -30,12 +35,13 @@ pub fn read_histories(paths: &[PathBuf], on_database: &dyn Fn(&Path)) -> JobResu
                 continue;
             };
             match &mut merged {
-                Some(merged) => merged.merge(history).map_err(|_| {
+                Some(merged) => merged.merge_condensed(history).map_err(|error| {
                     let path = path.display();
-                    failed(format!(
-                        "{path} is for another chain than the files before it: pass only the \
-                         files of one network"
-                    ))
+                    failed(if matches!(error, InterchangeError::OtherChain { .. }) {
+                        format!("{path} is for another chain than the files before it: pass only the files of one network")
+                    } else {
+                        format!("with {path}, {error}")
+                    })
                 })?,
                 None => merged = Some(history),
             }
@@ -94,11 +100,11 @@ fn read_history(
     } else {
         "; to go on without this file, move it out of the directory"
     };
-    let text = text::read(path, FILE_BYTES_MAX as u64)
-        .map_err(|error| read_error(path, format!("{error}{hint}")))?;
-
-    let parsed = Interchange::parse(text.as_bytes());
-    if parsed.is_err() && is_keystore_or_deposit_data(&text) {
+    let parsed = parse_file(path);
+    if let Err(InterchangeError::Io(error)) = parsed {
+        return Err(read_error(path, format!("{error}{hint}")));
+    }
+    if parsed.is_err() && is_keystore_or_deposit_data(path) {
         if is_named {
             let path = path.display();
             return Err(failed(format!(
@@ -116,6 +122,38 @@ fn read_history(
              it again{hint}"
         ))
     })
+}
+
+fn parse_file(path: &Path) -> Result<Interchange, InterchangeError> {
+    let text = StringLimit {
+        text: text::Stream::new(File::open(path)?),
+        bytes_left: TEXT_BYTES_MAX,
+    };
+    Interchange::read_condensed(BufReader::new(text))
+}
+
+/// Fails on a JSON string that is too long to be held in memory. A key manager's response has the whole history
+/// in one string.
+struct StringLimit<R> {
+    text: R,
+    bytes_left: usize,
+}
+
+impl<R: Read> Read for StringLimit<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.text.read(buffer)?;
+        let mut pairs = buffer[..count].array_windows();
+        if pairs.any(|[before, byte]| *byte == b'"' && *before != b'\\') {
+            self.bytes_left = TEXT_BYTES_MAX;
+        }
+        self.bytes_left = self.bytes_left.checked_sub(count).ok_or_else(|| {
+            let limit = TEXT_BYTES_MAX >> 20;
+            io::Error::other(format!(
+                "it has a string of over {limit} MiB: save the history in it as a file of its own"
+            ))
+        })?;
+        Ok(count)
+    }
 }
 
 /// Whether a file found in a directory may be an export, including a failed or compressed one.
@@ -136,7 +174,7 @@ fn may_be_history(path: &Path, on_database: &dyn Fn(&Path)) -> io::Result<bool> 
     }
 
     // A client's database may exceed the size limit; its first bytes are enough to identify it.
-    let bytes = file::read(path, FILE_BYTES_MAX as u64).or_else(|_| file::head(path))?;
+    let bytes = file::read(path, OTHER_FILE_BYTES_MAX).or_else(|_| file::head(path))?;
     let format = BinaryFormat::detect(&bytes);
     let text = text::ascii_of(&bytes);
     // Teku's database is a YAML file for each validator.
@@ -162,15 +200,19 @@ fn may_be_history(path: &Path, on_database: &dyn Fn(&Path)) -> io::Result<bool> 
 
 /// Whether this is a keystore or deposit data. Such files are expected, because tools write
 /// histories into the same directory.
-fn is_keystore_or_deposit_data(text: &str) -> bool {
+fn is_keystore_or_deposit_data(path: &Path) -> bool {
     #[derive(serde::Deserialize)]
     struct Deposit {
         #[serde(rename = "deposit_data_root")]
         _root: IgnoredAny,
     }
 
-    (looks_like_keystore(text) && !looks_like_history(text))
-        || serde_json::from_str::<Vec<Deposit>>(text).is_ok()
+    // A pipe cannot be read a second time.
+    path.is_file()
+        && text::read(path, OTHER_FILE_BYTES_MAX).is_ok_and(|text| {
+            (looks_like_keystore(&text) && !looks_like_history(&text))
+                || serde_json::from_str::<Vec<Deposit>>(&text).is_ok()
+        })
 }
 
 fn read_error(path: &Path, reason: impl std::fmt::Display) -> JobError {
@@ -278,6 +320,19 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn only_one_string_is_limited() {
+        let read = |text: &str| {
+            let mut limited = StringLimit {
+                text: text.as_bytes(),
+                bytes_left: 10,
+            };
+            io::copy(&mut limited, &mut io::sink()).is_ok()
+        };
+        assert!(read(r#"{"slot":"1"},{"slot":"2"}"#));
+        assert!(!read(r#"{\"slot\":\"1\"},{\"slot\":\"2\"}"#));
     }
 
     #[test]

@@ -7,7 +7,6 @@ use consigner_base::error::Result;
 use consigner_client::job::JobResult;
 use consigner_rules::interchange::{Interchange, Records};
 use consigner_rules::{PublicKey, Root};
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -38,7 +37,7 @@ impl History {
         let by_key: BTreeMap<_, _> = interchange
             .validators()
             .iter()
-            .filter_map(|(key, records)| Some((*key, newest_records(records)?)))
+            .filter_map(|(key, records)| Some((*key, newest_records(*key, records)?)))
             .collect();
         let unrecorded = interchange.validators().len() - by_key.len();
         let conflicting = interchange
@@ -113,29 +112,10 @@ impl History {
 
 /// Reduces `records` to the newest ones, preserving the highest slot and epochs. Returns `None` if
 /// there are no records.
-fn newest_records(records: &Records) -> Option<Records> {
-    let mut blocks = records.blocks.clone();
-    blocks.sort_unstable_by_key(|block| Reverse(*block));
-    blocks.dedup();
-    blocks.truncate(RECENT_RECORDS);
-
-    let mut attestations = records.attestations.clone();
-    attestations.sort_unstable_by_key(|vote| Reverse((vote.target_epoch, *vote)));
-    attestations.dedup();
-    attestations.truncate(RECENT_RECORDS);
-    // The attestation with the highest source epoch may be too old to be among the newest targets.
-    let highest_source = records
-        .attestations
-        .iter()
-        .max()
-        .filter(|vote| !attestations.contains(vote));
-    attestations.extend(highest_source);
-
-    (blocks.len() + attestations.len() > 0).then_some(Records {
-        blocks,
-        attestations,
-        unusable_roots: 0,
-    })
+fn newest_records(key: PublicKey, records: &Records) -> Option<Records> {
+    let mut newest = records.clone();
+    newest.condense(key, RECENT_RECORDS);
+    (newest.count() > 0).then_some(newest)
 }
 
 #[cfg(test)]
@@ -155,10 +135,13 @@ mod tests {
             .chain([vote(5, 6)])
             .collect();
 
-        let kept = newest_records(&Records {
-            attestations,
-            ..Records::default()
-        })
+        let kept = newest_records(
+            PublicKey([1; 48]),
+            &Records {
+                attestations,
+                ..Records::default()
+            },
+        )
         .unwrap()
         .attestations;
         assert_eq!(kept[0], vote(1, 199));
