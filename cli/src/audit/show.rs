@@ -3,14 +3,14 @@
 use super::source::SourceArgs;
 use crate::exit::CommandResult;
 use crate::output::escaped;
-use crate::records::{escaped_json, keep_newest, parse_time_or_age};
+use crate::progress::Busy;
+use crate::records::{escaped_json, parse_time_or_age};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_client::job::{failed, usage};
-use consigner_storage::audit::{AuditError, read_lines};
+use consigner_storage::audit::{AuditError, search_backwards};
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 
@@ -103,17 +103,22 @@ fn matches_pattern(pattern: &str, text: &str) -> bool {
 pub(super) fn main(args: &ShowArgs) -> CommandResult {
     let mut exit = Exit::Done;
     let mut lines = Vec::new();
-    let mut match_count = 0;
 
     for source in args.source.locate(args.dir.as_deref())? {
-        let mut newest = VecDeque::new();
-        let result = read_lines(&source.dir, args.since, |line: FilterFields, text| {
+        let mut newest = Vec::new();
+        let keep = |line: FilterFields, text: &str| {
             if args.selects(&line) {
-                match_count += 1;
-                keep_newest(&mut newest, (line.time_ms, text.to_owned()), args.last);
+                newest.push((line.time_ms, text.to_owned()));
+            }
+            // One line more than is shown proves that there are older ones.
+            if args.last > 0 && newest.len() > args.last {
+                return ControlFlow::Break(());
             }
             ControlFlow::Continue(())
-        });
+        };
+        let key = args.key.as_deref().unwrap_or_default();
+        let result =
+            Busy::at("searching").run(|| search_backwards(&source.dir, args.since, key, keep));
 
         let damaged_lines = result.map_err(|error| {
             if matches!(error, AuditError::Nothing(_)) {
@@ -131,13 +136,14 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
             ));
             exit = Exit::Failed;
         }
-        lines.extend(newest);
+        lines.extend(newest.into_iter().rev());
     }
 
     // The sort is stable: lines of one log with the same time keep their order.
     lines.sort_by_key(|(time, _)| *time);
-    if args.last > 0 {
-        lines.drain(..lines.len().saturating_sub(args.last));
+    let has_older = args.last > 0 && lines.len() > args.last;
+    if has_older {
+        lines.drain(..lines.len() - args.last);
     }
 
     for (_, text) in &lines {
@@ -148,11 +154,8 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
         });
     }
 
-    if match_count > lines.len() {
-        output::stderr_line(&format!(
-            "{} older lines match too; --last {match_count} shows them",
-            match_count - lines.len()
-        ));
+    if has_older {
+        output::stderr_line("older lines match too; --last 0 shows all");
     }
 
     Ok(exit)

@@ -1,6 +1,7 @@
 //! The numbered files of an audit directory, read line by line in bounded memory.
 
 use std::io::{self, BufRead as _, BufReader, Read};
+use std::ops::Range;
 use std::path::PathBuf;
 
 use super::line::{LINE_BYTES_MAX, RawLine};
@@ -58,6 +59,25 @@ impl LineReader {
         })
     }
 
+    /// The lines that begin within `range`. Their numbers are not those in the file.
+    pub(super) fn lines_within(&mut self, range: Range<u64>) -> Result<Vec<RawLine>, FileError> {
+        let mut read = || {
+            self.reader.consume(self.reader.buffer().len());
+            self.offset = range.start.saturating_sub(1);
+            self.reader.get_mut().offset = self.offset;
+            if range.start > 0 {
+                self.offset += self.reader.skip_until(b'\n')? as u64;
+            }
+
+            let mut lines = Vec::new();
+            while self.offset < range.end {
+                lines.push(self.read_line()?);
+            }
+            Ok(lines)
+        };
+        read().map_err(failed("reading", &self.path))
+    }
+
     fn read_line(&mut self) -> io::Result<RawLine> {
         let mut bytes = Vec::new();
         let mut limited = self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1);
@@ -101,5 +121,26 @@ impl Read for FileReader {
         self.file.read_exact_at(&mut buffer[..count], self.offset)?;
         self.offset += count as u64;
         Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::RealDisk;
+
+    #[test]
+    fn two_parts_of_a_file_have_every_line_once() {
+        const TEXT: &str = "one\n\nthree\nthe last is cut";
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(name(1)), TEXT).unwrap();
+        let mut file = LineReader::open(Directory::new(&RealDisk, dir.path()), 1).unwrap();
+
+        for middle in 0..=file.len {
+            let later = file.lines_within(middle..file.len).unwrap();
+            let earlier = file.lines_within(0..middle).unwrap();
+            let lines = earlier.iter().chain(&later).map(|line| &line.bytes[..]);
+            assert!(lines.eq(TEXT.lines().map(str::as_bytes)), "{middle}");
+        }
     }
 }

@@ -31,6 +31,6 @@ pub use log::AuditLog;
 pub use open::check_owner;
 pub use options::AuditOptions;
 pub use queue::{AuditStats, Written};
-pub use read::{Lookup, read_lines};
+pub use read::{Lookup, read_lines, search_backwards};
 pub use report::{Expect, VerifyReport};
 pub use verify::verify;

@@ -7,12 +7,15 @@ use serde::de::DeserializeOwned;
 
 use super::error::AuditError;
 use super::files::{self, LineReader};
-use super::line::{CheckpointCause, Hash};
+use super::line::{CheckpointCause, Hash, RawLine};
 use crate::disk::RealDisk;
 use crate::records::Directory;
 
 /// Times are not monotonic: an entry carries the time of its event, and clocks get adjusted.
 const CLOCK_SLACK_MS: u64 = 60_000;
+
+/// How much of a file is held at once while it is read backwards.
+const WINDOW_BYTES: usize = 256 << 10;
 
 /// The result of looking for a line by its number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +38,66 @@ pub fn read_lines<T: DeserializeOwned>(
     mut visit: impl FnMut(T, &str) -> ControlFlow<()>,
 ) -> Result<u64, AuditError> {
     let dir = Directory::new(&RealDisk, dir);
+    let mut withheld = 0;
+    for number in files_since(dir, since_ms)? {
+        for raw in LineReader::open(dir, number)? {
+            if pass_on(&raw?, &mut visit, &mut withheld).is_break() {
+                return Ok(withheld);
+            }
+        }
+    }
+    Ok(withheld)
+}
+
+/// Like [`read_lines`], but newest first, and only the lines that contain `wanted`. The others are not checked,
+/// because that takes eight times as long as the search.
+pub fn search_backwards<T: DeserializeOwned>(
+    dir: &Path,
+    since_ms: Option<u64>,
+    wanted: &str,
+    mut visit: impl FnMut(T, &str) -> ControlFlow<()>,
+) -> Result<u64, AuditError> {
+    let dir = Directory::new(&RealDisk, dir);
+    let is_wanted =
+        |raw: &&RawLine| str::from_utf8(&raw.bytes).map_or(true, |text| text.contains(wanted));
+    let mut withheld = 0;
+    for number in files_since(dir, since_ms)?.into_iter().rev() {
+        let mut file = LineReader::open(dir, number)?;
+        let mut end = file.len;
+        while end > 0 {
+            let start = end.saturating_sub(WINDOW_BYTES as u64);
+            for raw in file
+                .lines_within(start..end)?
+                .iter()
+                .rev()
+                .filter(is_wanted)
+            {
+                if pass_on(raw, &mut visit, &mut withheld).is_break() {
+                    return Ok(withheld);
+                }
+            }
+            end = start;
+        }
+    }
+    Ok(withheld)
+}
+
+fn pass_on<T: DeserializeOwned>(
+    raw: &RawLine,
+    visit: &mut impl FnMut(T, &str) -> ControlFlow<()>,
+    withheld: &mut u64,
+) -> ControlFlow<()> {
+    if let Ok(record) = raw.parse()
+        && let Ok(line) = serde_json::from_str(record.text)
+    {
+        return visit(line, record.text);
+    }
+    *withheld += 1;
+    ControlFlow::Continue(())
+}
+
+/// The numbers of the files that may have lines from `since_ms` on, oldest first.
+fn files_since(dir: Directory<'_>, since_ms: Option<u64>) -> Result<Vec<u64>, AuditError> {
     let numbers = if dir.path.is_dir() {
         files::list(dir)?
     } else {
@@ -55,25 +118,7 @@ pub fn read_lines<T: DeserializeOwned>(
         numbers = &numbers[1..];
     }
 
-    let mut withheld = 0;
-    for number in numbers {
-        for raw in LineReader::open(dir, *number)? {
-            let raw = raw?;
-            let parsed = raw
-                .parse()
-                .map(|record| (serde_json::from_str(record.text), record.text));
-            match parsed {
-                Ok((Ok(line), text)) => {
-                    if visit(line, text).is_break() {
-                        return Ok(withheld);
-                    }
-                }
-                Ok((Err(_), _)) | Err(_) => withheld += 1,
-            }
-        }
-    }
-
-    Ok(withheld)
+    Ok(numbers.to_vec())
 }
 
 /// Looks for the line `sequence`, from the newest file backwards.
