@@ -51,59 +51,104 @@ pub(super) struct ReadSummary {
     pub(super) in_store: Ranges,
 }
 
+/// The log indexes after the first number, up to and including the second.
+pub(super) type Span = (u64, u64);
+
+const ALL: Span = (0, u64::MAX);
+
 type Visitor<'a> = &'a mut dyn FnMut(ArchiveRow) -> Result<()>;
 
 /// Passes every row to `visit`, in log order. Rows that a running node removes meanwhile do not
 /// count as faults.
 pub(super) fn read_rows(
     archive: &LocalArchive,
-    mut visit: impl FnMut(ArchiveRow) -> Result<()>,
+    visit: impl FnMut(ArchiveRow) -> Result<()>,
 ) -> Result<ReadSummary> {
-    let mut summary = ReadSummary::default();
-    let mut store_copy = None;
-    if let Some(data_dir) = archive
-        .data_dir
-        .as_ref()
-        .filter(|dir| dir.join(STATE).is_dir())
-    {
-        store_copy = StoreCopy::create(data_dir).context(UNREADABLE_STORE)?;
-        summary.tail = if store_copy.is_some() {
-            Tail::Read
-        } else {
-            Tail::Running
+    LocalRows::open(archive)?.read(ALL, visit)
+}
+
+/// A node's archive, opened for reading parts of it.
+pub(super) struct LocalRows<'a> {
+    archive: &'a LocalArchive,
+    /// The store comes first, so that it is closed before its files are removed.
+    store: Option<(StateStore, StoreCopy)>,
+    tail: Tail,
+}
+
+impl<'a> LocalRows<'a> {
+    pub(super) fn open(archive: &'a LocalArchive) -> Result<Self> {
+        let with = |store, tail| {
+            Ok(Self {
+                archive,
+                store,
+                tail,
+            })
         };
+        let Some(data_dir) = archive
+            .data_dir
+            .as_ref()
+            .filter(|dir| dir.join(STATE).is_dir())
+        else {
+            return with(None, Tail::Absent);
+        };
+        let Some(copy) = StoreCopy::create(data_dir).context(UNREADABLE_STORE)? else {
+            return with(None, Tail::Running);
+        };
+        let (store, _) = StateStore::open(&copy.0).context(UNREADABLE_STORE)?;
+        with(Some((store, copy)), Tail::Read)
     }
 
-    let opened_store = store_copy
-        .as_ref()
-        .map(|store_copy| StateStore::open(&store_copy.0))
-        .transpose()
-        .context(UNREADABLE_STORE)?;
-    let store = opened_store.as_ref().map(|(store, _)| store);
-    if let Some(store) = store {
-        summary.in_store = store.outbox_coverage().context(UNREADABLE_STORE)?;
+    /// The log index at which the segments end.
+    pub(super) fn segments_end(&self) -> Result<u64> {
+        Ok(self.segments()?.map_or(0, |reader| reader.end()))
     }
 
-    let segments_end = if archive.dir.is_dir() {
-        summary.read_segments(archive, store, &mut visit)?
-    } else {
-        0
-    };
+    fn segments(&self) -> Result<Option<SegmentReader>> {
+        let LocalArchive {
+            dir, cluster_id, ..
+        } = self.archive;
+        Ok(dir
+            .is_dir()
+            .then(|| SegmentReader::open(dir, cluster_id))
+            .transpose()?)
+    }
 
-    if let Some(store) = store {
-        // Check for missing rows only after the end of the segments. Without a segment, there is no
-        // way to know where the rows should start: retention or a snapshot may have removed some.
-        let since = store.outbox_since().context(UNREADABLE_STORE)?;
-        if let Some(since) = since.filter(|since| segments_end > 0 && *since != u64::MAX) {
-            let gaps = summary.in_store.gaps(segments_end, since);
-            summary
-                .faults
-                .extend(gaps.as_slice().iter().map(describe_missing_rows));
+    /// Passes the rows of the entries in `span` to `visit`, in log order. Missing rows count as faults wherever
+    /// they are.
+    pub(super) fn read(
+        &self,
+        span: Span,
+        mut visit: impl FnMut(ArchiveRow) -> Result<()>,
+    ) -> Result<ReadSummary> {
+        let mut summary = ReadSummary {
+            tail: self.tail,
+            ..ReadSummary::default()
+        };
+        let store = self.store.as_ref().map(|(store, _)| store);
+        if let Some(store) = store {
+            summary.in_store = store.outbox_coverage().context(UNREADABLE_STORE)?;
         }
-        summary.read_store(store, (summary.last, u64::MAX), &mut visit)?;
-    }
 
-    Ok(summary)
+        let segments_end = match self.segments()? {
+            Some(reader) => summary.read_segments(reader, span, store, &mut visit)?,
+            None => 0,
+        };
+
+        if let Some(store) = store {
+            // Check for missing rows only after the end of the segments. Without a segment, there is no
+            // way to know where the rows should start: retention or a snapshot may have removed some.
+            let since = store.outbox_since().context(UNREADABLE_STORE)?;
+            if let Some(since) = since.filter(|since| segments_end > 0 && *since != u64::MAX) {
+                let gaps = summary.in_store.gaps(segments_end, since);
+                summary
+                    .faults
+                    .extend(gaps.as_slice().iter().map(describe_missing_rows));
+            }
+            summary.read_store(store, (summary.last.max(span.0), span.1), &mut visit)?;
+        }
+
+        Ok(summary)
+    }
 }
 
 pub(super) fn describe_missing_rows(&(after, upto): &(u64, u64)) -> String {
@@ -137,21 +182,24 @@ impl ReadSummary {
     /// which the segments end.
     fn read_segments(
         &mut self,
-        archive: &LocalArchive,
+        mut reader: SegmentReader,
+        (after, upto): Span,
         store: Option<&StateStore>,
         visit: Visitor<'_>,
     ) -> Result<u64> {
-        let mut reader = SegmentReader::open(&archive.dir, &archive.cluster_id)?;
+        reader.skip_to(after);
         let mut holes = reader.holes();
         let mut unread_holes = holes.as_slice().iter().peekable();
-        let mut progress = Progress::new("read", "entries", reader.entries());
+        let mut progress = Progress::new("read", "entries", reader.entries().min(upto - after));
 
         for (entries_read, row) in (1..).zip(&mut reader) {
             let (index, bytes) = row?;
-            while let Some((store, hole)) =
-                store.zip(unread_holes.next_if(|(_, upto)| *upto < index))
+            while let Some((store, hole)) = store.zip(unread_holes.next_if(|(_, end)| *end < index))
             {
-                self.read_store(store, *hole, visit)?;
+                self.read_store(store, (hole.0.max(after), hole.1.min(upto)), visit)?;
+            }
+            if index > upto {
+                break;
             }
 
             self.add_entry(index, &bytes, visit)?;
@@ -174,10 +222,10 @@ impl ReadSummary {
     fn read_store(
         &mut self,
         store: &StateStore,
-        (mut after, upto): (u64, u64),
+        (mut after, upto): Span,
         visit: Visitor<'_>,
     ) -> Result<()> {
-        loop {
+        while after < upto {
             let page = store
                 .outbox_scan(after, upto, PAGE_ROWS)
                 .context(UNREADABLE_STORE)?;
@@ -195,6 +243,7 @@ impl ReadSummary {
                 }
             }
         }
+        Ok(())
     }
 
     fn add_entry(&mut self, index: u64, bytes: &[u8], visit: Visitor<'_>) -> Result<()> {
@@ -349,6 +398,20 @@ mod tests {
             read(),
             (all_changes.clone(), vec![describe_missing_rows(&(5, 6))])
         );
+
+        // Two parts have every row once, wherever they meet.
+        let rows = LocalRows::open(&archive).unwrap();
+        for middle in 0..9 {
+            let mut changes = Vec::new();
+            for span in [(0, middle), (middle, u64::MAX)] {
+                let keep = |row: ArchiveRow| {
+                    changes.push(row.change);
+                    Ok(())
+                };
+                rows.read(span, keep).unwrap();
+            }
+            assert_eq!(changes, all_changes, "{middle}");
+        }
 
         outbox.fill(5, 6, Vec::new()).unwrap();
         store.flush_durable().unwrap();

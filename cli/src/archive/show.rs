@@ -1,16 +1,20 @@
 //! `consigner archive show`.
 
 use super::filter::FilterArgs;
-use super::local::{Tail, read_rows};
+use super::local::{LocalRows, ReadSummary, Tail};
 use super::row::{HEAD, ShownRow};
-use super::source::{Source, SourceArgs};
+use super::source::{LocalArchive, Source, SourceArgs};
 use crate::exit::CommandResult;
 use crate::records::{keep_newest, print_json};
 use crate::{Exit, output};
 use clap::Args;
+use consigner_base::error::Result;
 use consigner_postgres::archive::project::Projection;
 use consigner_rules::Change;
 use std::collections::VecDeque;
+
+/// How many log entries are read first. Each further part is twice as long, and lies before the last.
+const FIRST_PART: u64 = 1_000;
 
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
@@ -37,12 +41,11 @@ Exit codes: 0 done (even if nothing matches), 1 failed, 2 usage, 3 some rows cou
 (they are named).";
 
 pub(super) async fn main(args: &ShowArgs) -> CommandResult {
-    let mut rows = VecDeque::new();
-    let mut keep_row = |row| keep_newest(&mut rows, row, args.filter.last.into());
-
-    let summary = match args.source.locate()? {
+    let (rows, summary) = match args.source.locate()? {
         #[cfg(feature = "postgres")]
         Source::Database(config) => {
+            let mut rows = VecDeque::new();
+            let mut keep_row = |row| keep_newest(&mut rows, row, args.filter.last.into());
             let mut database =
                 super::database::Database::open(&config, args.source.lineage).await?;
             for cluster in &database.clusters {
@@ -54,22 +57,9 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
                     .iter()
                     .for_each(|row| keep_row(ShownRow::new(&cluster.cluster_id.to_string(), row)));
             }
-            super::local::ReadSummary::default()
+            (rows, ReadSummary::default())
         }
-        Source::Local(archive) => {
-            let cluster_id = archive.cluster_id.to_string();
-            let mut filter = args.filter.to_row_filter(archive.network.as_deref());
-            let read_result = read_rows(&archive, |row| {
-                if let Change::ClusterInitialised(identity) = &row.change {
-                    filter = args.filter.to_row_filter(Some(&identity.network));
-                }
-                if filter.selects(&row, &Projection::of(&row.change)) {
-                    keep_row(ShownRow::new(&cluster_id, &row));
-                }
-                Ok(())
-            });
-            read_result?
-        }
+        Source::Local(archive) => newest_rows(&archive, &args.filter)?,
     };
 
     if args.json {
@@ -97,4 +87,53 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     } else {
         Exit::Partly
     })
+}
+
+/// Reads the archive in parts from its end, until enough rows match.
+fn newest_rows(
+    archive: &LocalArchive,
+    args: &FilterArgs,
+) -> Result<(VecDeque<ShownRow>, ReadSummary)> {
+    let local = LocalRows::open(archive)?;
+    let mut filter = args.to_row_filter(archive.network.as_deref());
+    // The filter depends on the network, which one of the first entries names.
+    local.read((0, FIRST_PART), |row| {
+        if let Change::ClusterInitialised(identity) = &row.change {
+            filter = args.to_row_filter(Some(&identity.network));
+        }
+        Ok(())
+    })?;
+
+    let cluster_id = archive.cluster_id.to_string();
+    let wanted = usize::from(args.last);
+    let mut rows = VecDeque::new();
+    let mut summary = ReadSummary::default();
+    let mut length = FIRST_PART;
+    let mut span = (local.segments_end()?.saturating_sub(length), u64::MAX);
+    while rows.len() < wanted && span.1 > 0 {
+        let mut older = VecDeque::new();
+        let part = local.read(span, |row| {
+            if filter.selects(&row, &Projection::of(&row.change)) {
+                keep_newest(
+                    &mut older,
+                    ShownRow::new(&cluster_id, &row),
+                    wanted - rows.len(),
+                );
+            }
+            Ok(())
+        })?;
+        older.append(&mut rows);
+        rows = older;
+
+        summary.tail = part.tail;
+        summary.last = summary.last.max(part.last);
+        for fault in part.faults {
+            if !summary.faults.contains(&fault) {
+                summary.faults.push(fault);
+            }
+        }
+        length = length.saturating_mul(2);
+        span = (span.0.saturating_sub(length), span.0);
+    }
+    Ok((rows, summary))
 }

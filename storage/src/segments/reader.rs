@@ -57,6 +57,12 @@ impl SegmentReader {
         })
     }
 
+    /// Goes on with the rows after this log index.
+    pub fn skip_to(&mut self, after: u64) {
+        self.after = Some(after);
+        self.page = Vec::new().into_iter();
+    }
+
     /// How many entries with a row the segments hold.
     pub fn entries(&self) -> u64 {
         self.catalog
