@@ -219,7 +219,7 @@ fn with_advice(mut error: ApiError, key: &PublicKey, app: &App) -> ApiError {
     let now_ms = now_ms();
     let floor_cure = |floor| {
         let end = floor_end(floor, None, clock, now_ms);
-        end.map(|end| FloorStatus::of(floor, end, 1, now_ms).cure)
+        end.map(|end| FloorStatus::of(floor, end, 1, clock, now_ms).cure)
     };
     if let Violation::BelowFloor(floor) = *violation {
         *advice = floor_cure(floor);

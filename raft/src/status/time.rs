@@ -13,10 +13,11 @@ pub(super) fn time_status(local: &LocalNode, consensus: &Consensus) -> TimeStatu
         // While the cluster waits for its operator, no floor is the reason for its silence.
         let in_force = (local.time.clock.or(rules.map(|rules| rules.clock)))
             .filter(|_| !state.awaiting_floor())
-            .and_then(|clock| state.floor_in_force(clock, now_ms));
-        let floor = in_force
-            .map(|floor| FloorStatus::of(floor.floor, floor.end, floor.waiting_keys, now_ms));
-        let needs_operator = in_force.is_some_and(|floor| floor.end.needs_operator());
+            .and_then(|clock| Some((state.floor_in_force(clock, now_ms)?, clock)));
+        let floor = in_force.map(|(floor, clock)| {
+            FloorStatus::of(floor.floor, floor.end, floor.waiting_keys, clock, now_ms)
+        });
+        let needs_operator = in_force.is_some_and(|(floor, _)| floor.end.needs_operator());
 
         TimeStatus {
             is_enabled: local.time.is_enabled,

@@ -1,7 +1,9 @@
 //! Tells the operator what a floor in force means, and what to do.
 
 use consigner_base::time::format_clock_time;
+use consigner_rules::clock::SlotClock;
 use consigner_rules::slashing::{ActiveFloor, FloorCause};
+use consigner_rules::timeline::operator::earliest_resumption;
 use consigner_rules::timeline::outlook::FloorEnd;
 use serde::{Deserialize, Serialize};
 
@@ -21,12 +23,20 @@ pub struct FloorStatus {
 impl FloorStatus {
     /// For a floor that holds back this many keys.
     #[must_use]
-    pub fn of(floor: ActiveFloor, end: FloorEnd, waiting_keys: u64, now_ms: u64) -> Self {
+    pub fn of(
+        floor: ActiveFloor,
+        end: FloorEnd,
+        waiting_keys: u64,
+        clock: SlotClock,
+        now_ms: u64,
+    ) -> Self {
         let cause = floor.cause;
         let (until, why, cure) = match end {
             FloorEnd::ByItself { epoch, at_ms } => {
                 let until = format!("{} (epoch {epoch})", format_clock_time(at_ms, now_ms));
-                let advice = if cause == FloorCause::Resume {
+                let advice = if cause == FloorCause::Resume
+                    && epoch > earliest_resumption(clock, now_ms)
+                {
                     "If that is later than you meant, run `consigner cluster resume --at-epoch now`."
                 } else {
                     "Do nothing."
