@@ -1,7 +1,6 @@
 //! The state and the settings that handlers share.
 
 use crate::admission::memory::{self, Item, Reservation};
-use crate::admission::own_refusal::OwnRefusal;
 use crate::admission::recent::RecentCallers;
 use crate::admission::source_rules::SourceRulesCache;
 use crate::archive::ArchiveAccess;
@@ -13,6 +12,7 @@ use crate::keymanager::auth::{KeyManagerAuth, KeyManagerPolicy};
 use crate::limits::concurrency::ConcurrencyLimit;
 use crate::limits::{Limiter, Limits};
 use crate::listener::ListenerKind;
+use crate::observed::Observed;
 use crate::reload::Reloader;
 use consigner_keys::DecryptPool;
 use consigner_net::oauth::TokenVerifier;
@@ -48,7 +48,7 @@ pub struct App {
     /// Recent callers; starts empty.
     pub recent_callers: RecentCallers,
     /// Shared with this node's description in the status.
-    pub own_refusal: Arc<OwnRefusal>,
+    pub observed: Arc<Observed>,
     /// The duties of requests that got no signature.
     pub unsigned_duties: Arc<UnsignedDuties>,
     /// The client whose blocks and votes go first.

@@ -37,6 +37,7 @@ mod keymanager;
 mod limits;
 mod listener;
 mod metrics;
+mod observed;
 mod offload;
 mod original_target;
 mod overview;
@@ -50,7 +51,6 @@ mod secrets;
 mod tag_counts;
 
 pub use admin::policy::tokens::TOKEN_LIFE_MAX;
-pub use admission::own_refusal::OwnRefusal;
 pub use admission::recent::RecentCallers;
 pub use admission::source_rules::{AddressGroup, policy_addresses};
 pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};
@@ -66,5 +66,6 @@ pub use keymanager::auth::{KeyManagerListener, KeyManagerPolicy, KeyManagerProof
 pub use keymanager::token::{TOKEN_BYTES_MAX, TOKEN_CHARS_MIN, TokenError, TokenHash};
 pub use limits::{CredentialBackoff, Limits, ListenerRates, RateLimit};
 pub use metrics::describe as describe_metrics;
+pub use observed::Observed;
 pub use reload::{AlreadyRunning, BulkLoad, ReloadState, ReloadStatus, Reloader};
 pub use router::{admin_router, keymanager_router, router, router_with_readiness, token_router};

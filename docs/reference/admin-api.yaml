@@ -956,6 +956,22 @@ components:
           anyOf: [{$ref: "#/components/schemas/TimeStatus"}, {type: "null"}]
           description: "The ceiling and the gap rule."
         is_in_contact: {type: [boolean, "null"], description: "Whether it has kept up with a leader within its lease."}
+        last_backup_ms: {type: integer, description: When it has last handed out a backup; absent if it has not since its start.}
+        probes:
+          description: The sidecars and balancers that have checked its health in the last 10 s; absent if it cannot tell.
+          type: object
+          required: [is_early, probers]
+          properties:
+            is_early: {type: boolean, description: Whether it has run for less than that time.}
+            probers:
+              type: array
+              items:
+                type: object
+                required: [id, name, age_ms]
+                properties:
+                  id: {type: string, description: The value of its header `X-Consigner-Prober`.}
+                  name: {type: [string, "null"], description: "Its name and address, if the caller has `admin.policy-read`."}
+                  age_ms: {type: integer, description: The time since its last check.}
         other_signers:
           description: The nodes of other clusters with the same keys that it has met within a day; absent if there are none.
           type: array
@@ -1585,6 +1601,8 @@ components:
         validators: {$ref: "#/components/schemas/Validators", description: Who attests.}
         keys: {$ref: "#/components/schemas/Section", description: Whether keys wait for a sealer.}
         archive: {$ref: "#/components/schemas/Section", description: Whether the archive keeps up.}
+        sidecars: {$ref: "#/components/schemas/Section", description: Which nodes the sidecars and balancers reach.}
+        backup: {$ref: "#/components/schemas/Section", description: When the last backup was taken.}
         certificates: {type: array, items: {$ref: "#/components/schemas/CertificateRow"}, description: Those that end first.}
         elections: {type: array, items: {$ref: "#/components/schemas/Elected"}, description: Newest first.}
         refusals:

@@ -18,11 +18,13 @@ use consigner_base::error::{Context as _, Error, one_line};
 use consigner_net::Response;
 use consigner_net::tls::TlsHandle;
 use consigner_net::wire::NOT_AS_ADMIN_HEADER;
+use consigner_net::wire::PROBER_HEADER;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -34,6 +36,9 @@ const UPLOAD_FROM_BYTES: usize = 64 << 10;
 /// The extra time that an upload gets for each byte before its node counts as hanging. It
 /// corresponds to 8 Mbit/s.
 const UPLOAD_TIME_PER_BYTE: Duration = Duration::from_micros(1);
+
+/// A random number that tells this process from other sidecars with the same certificate.
+static PROBER_ID: LazyLock<HeaderValue> = LazyLock::new(|| RandomState::new().hash_one(()).into());
 
 /// The dispatcher for the present endpoints, which a reload may replace. A request keeps the one
 /// with which it began.
@@ -134,7 +139,16 @@ impl Dispatcher {
 
         let began = Instant::now();
         let channel = self.connections.get_present(server, lane);
-        let response = connections::send(channel, Method::GET, path, &[], Bytes::new(), deadline);
+        // A single endpoint may be a balancer, which leads to a node of its own choice.
+        let prober = (self.nodes.len() > 1).then(|| (PROBER_HEADER, PROBER_ID.clone()));
+        let response = connections::send(
+            channel,
+            Method::GET,
+            path,
+            prober.as_slice(),
+            Bytes::new(),
+            deadline,
+        );
         Ok((response.await?, began.elapsed()))
     }
 

@@ -42,6 +42,7 @@ pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
         .await?;
 
     metrics::record_backup(summary.taken_at_ms);
+    *admin.app.observed.last_backup_ms.lock() = Some(summary.taken_at_ms);
     Ok(([(CONTENT_TYPE, OCTET_STREAM)], memory.into_body(content)).into_response())
 }
 

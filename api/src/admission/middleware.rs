@@ -153,7 +153,11 @@ pub(crate) async fn admit(
     if let Some(shared) = &admission.shared {
         instance::add_cluster_headers(&shared.app, response.headers_mut());
         if let Some(sidecar) = &sidecar {
-            shared.app.own_refusal.record(sidecar, response.headers());
+            shared
+                .app
+                .observed
+                .own_refusal
+                .record(sidecar, response.headers());
         }
         if is_admin {
             instance::mark_stale(&shared.app, response.headers_mut());
@@ -309,6 +313,10 @@ pub(crate) async fn admit_health_check(
             .app
             .recent_callers
             .record_request(Purpose::Health, &caller);
+        shared
+            .app
+            .observed
+            .record_health_check(peer, &parts.headers);
     }
 
     Ok(next.run(Request::from_parts(parts, body)).await)

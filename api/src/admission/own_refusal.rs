@@ -10,7 +10,7 @@ use std::time::Instant;
 
 /// The last such refusal of a sidecar's request.
 #[derive(Debug, Default)]
-pub struct OwnRefusal(Mutex<Option<(String, Instant)>>);
+pub(crate) struct OwnRefusal(Mutex<Option<(String, Instant)>>);
 
 impl OwnRefusal {
     /// Records the refusal, if the response with these headers is one.
@@ -31,7 +31,7 @@ impl OwnRefusal {
     }
 
     /// The warning for the status, while the refusal is recent.
-    pub fn warning(&self) -> Option<String> {
+    pub(crate) fn warning(&self) -> Option<String> {
         let (warning, at) = self.0.lock().clone()?;
         (at.elapsed() <= WINDOW).then_some(warning)
     }

@@ -22,7 +22,7 @@ use consigner_wire::{ClusterStatus, Overview, Refusal};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use visibility::Visibility;
-pub(crate) use visibility::hide_seen_keys;
+pub(crate) use visibility::hide_names;
 
 /// Allows one overview at a time. Each scans every validator, so many at once would take CPU time
 /// from signing.
@@ -59,7 +59,7 @@ pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
             }
         }
 
-        hide_seen_keys(&admin, &mut status);
+        hide_names(&admin, &mut status);
         let overview = build_overview(&admin, &status, now_ms);
 
         // The raw activity names every key and client, so it must not reach the caller.
@@ -106,6 +106,8 @@ fn build_overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overvie
         keys: sections::keys(status, health.holders.as_ref(), validators.total),
         validators,
         archive: sections::archive(app, status, now_ms),
+        sidecars: sections::sidecars(&health.clients),
+        backup: sections::backup(status, now_ms),
         certificates: sections::certificates(
             status,
             client_certificates(admin, &visibility),

@@ -1,17 +1,21 @@
-//! The members, keys, archive and certificates of an overview.
+//! The members, sidecars, keys, backup, archive and certificates of an overview.
 
 use crate::app::App;
 use consigner_status::{Member, NodeStatus, OutboxLevel};
+use consigner_wire::client_paths::ClientPaths;
 use consigner_wire::cluster_health::{
     ARCHIVE_LAG_MAX_S, CERTIFICATE_RENEW_DAYS, CERTIFICATE_URGENT_DAYS, ClusterHealth,
     failed_sealers,
 };
 use consigner_wire::holder_health::HolderHealth;
-use consigner_wire::words::{count, format_duration, number, singular_or_plural};
+use consigner_wire::words::{count, format_duration, format_relative, number, singular_or_plural};
 use consigner_wire::{CertificateRow, ClusterStatus, Level, MemberRow, Section};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DAY_MS: u64 = 86_400_000;
+
+/// The timer takes a backup each day, and has two hours for it.
+const BACKUP_AGE_MAX_MS: u64 = DAY_MS + DAY_MS / 12;
 
 /// Room for seven nodes and a few clients.
 const CERTIFICATES_MAX: usize = 10;
@@ -38,6 +42,56 @@ pub(super) fn members(health: &ClusterHealth<'_>, known: &BTreeMap<u64, Member>)
     }
 
     rows
+}
+
+pub(super) fn sidecars(clients: &[ClientPaths]) -> Section {
+    let lacking = clients
+        .iter()
+        .filter(|paths| !paths.missed.is_empty())
+        .count() as u64;
+    let (level, summary) = match clients.iter().map(ClientPaths::level).max() {
+        None => (Level::Notice, "None is known to run".to_owned()),
+        Some(Level::Ok) => (Level::Ok, format!("{} running", clients.len())),
+        Some(level) => {
+            let verb = singular_or_plural(lacking, "misses", "miss");
+            (
+                level,
+                format!("{lacking} of {} {verb} a node", clients.len()),
+            )
+        }
+    };
+    Section {
+        level,
+        summary,
+        details: clients.iter().map(ClientPaths::describe).collect(),
+    }
+}
+
+/// A node forgets its backups when it restarts, so the lack of one is no warning.
+pub(super) fn backup(status: &ClusterStatus, now_ms: u64) -> Section {
+    let newest = status
+        .reports()
+        .filter_map(|node| node.description.last_backup_ms)
+        .max();
+    let (level, summary) = match newest {
+        None => (
+            Level::Notice,
+            "None since the reachable nodes started".to_owned(),
+        ),
+        Some(taken_ms) => {
+            let is_old = now_ms.saturating_sub(taken_ms) > BACKUP_AGE_MAX_MS;
+            let level = if is_old { Level::Notice } else { Level::Ok };
+            (
+                level,
+                format!("Taken {}", format_relative(taken_ms.min(now_ms), now_ms)),
+            )
+        }
+    };
+    Section {
+        level,
+        summary,
+        details: Vec::new(),
+    }
 }
 
 /// The errors of a node's sealers.

@@ -2,6 +2,7 @@
 
 use super::record::{BELOW_FLOOR, DOUBLE_BLOCK, DOUBLE_VOTE, HELD, SOURCE_BELOW_FLOOR};
 use consigner_status::NodeStatus;
+use consigner_wire::client_paths;
 use consigner_wire::cluster_health::{
     ClusterHealth, MemberHealth, Readiness, StateComparison, failed_sealers,
 };
@@ -69,6 +70,7 @@ pub(super) fn judge(
     findings.extend(facts.maintenance_findings());
     findings.extend(facts.whole_keys_finding());
     findings.extend(health.beacon_findings());
+    findings.extend(client_paths::finding(&health.clients));
     let activities: Vec<_> = health
         .reports()
         .filter_map(|node| node.activity.as_deref())

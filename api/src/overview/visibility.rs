@@ -15,8 +15,20 @@ const NOT_GRANTED: &str = "Some details are hidden: you need admin.keys-list to 
 const NOT_CURRENT: &str =
     "Keys and clients are hidden: without a quorum, this node may not have the latest policy.";
 
+/// Removes the keys and clients that the caller may not see from the members' reports.
+pub(crate) fn hide_names(admin: &Admin, status: &mut ClusterStatus) {
+    hide_seen_keys(admin, status);
+    if Visibility::of(admin).sees_clients() {
+        return;
+    }
+    let probes = reports_mut(status).flat_map(|report| &mut report.description.probes);
+    for prober in probes.flat_map(|probes| &mut probes.probers) {
+        prober.name = None;
+    }
+}
+
 /// A blocked group's text names keys, which a caller must not see unless its `admin.status` covers all.
-pub(crate) fn hide_seen_keys(admin: &Admin, status: &mut ClusterStatus) {
+fn hide_seen_keys(admin: &Admin, status: &mut ClusterStatus) {
     let groups = reports_mut(status).flat_map(|report| &mut report.description.holds.groups);
     let blocked: Vec<_> = groups
         .filter(|group| group.state == GroupState::Blocked)

@@ -29,6 +29,8 @@ pub(super) fn all(document: &Document) -> Markup {
         (card("validators", "Validators", &validators(overview)))
         div.stack {
             (card("keys", "Keys", &section(&overview.keys)))
+            (card("sidecars", "Sidecars and balancers", &section(&overview.sidecars)))
+            (card("backup", "Last backup", &section(&overview.backup)))
             (card("archive", "Archive", &section(&overview.archive)))
         }
         (card("certificates", "Certificates", &certificates(overview)))

@@ -466,7 +466,7 @@ impl Site {
             hosts: HostAllowlist::parse(&["localhost", "127.0.0.1"]).unwrap(),
             balancers: None,
             recent_callers: consigner_api::RecentCallers::default(),
-            own_refusal: Arc::default(),
+            observed: Arc::default(),
             preferred_client: None,
             has_clock_protection: true,
             follower_requests: FollowerRequests::Auto,

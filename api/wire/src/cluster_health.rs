@@ -4,6 +4,7 @@
 //! with its own wording and severities. The only input is a [`ClusterStatus`], so the commands
 //! judge a cluster just as its nodes do.
 
+use crate::client_paths::ClientPaths;
 use crate::hold_health::{beacon_findings, hold_findings};
 use crate::holder_health::HolderHealth;
 use crate::{ClusterStatus, Finding, Level, MemberStatus};
@@ -65,6 +66,8 @@ pub struct ClusterHealth<'a> {
     pub floor: Option<&'a FloorStatus>,
     /// The held keys, according to the member that has applied the most.
     pub holds: Option<&'a HoldsStatus>,
+    /// The sidecars and balancers that reach some member.
+    pub clients: Vec<ClientPaths>,
     /// Lists each member's master key, if they differ.
     pub master_key_mismatch: Option<String>,
     /// The distinct versions of the members that answer.
@@ -115,6 +118,7 @@ impl<'a> ClusterHealth<'a> {
                 .filter(|node| node.description.beacon.is_some())
                 .max_by_key(|node| node.applied_index)
                 .map(|node| &node.description.holds),
+            clients: ClientPaths::all(&reports),
             master_key_mismatch: Sealing::disagreement(sealings),
             versions: reports.iter().map(|node| node.version.as_str()).collect(),
             leases_differ: leases.len() > 1,
@@ -436,13 +440,13 @@ pub fn failed_sealers(node: &NodeStatus) -> impl Iterator<Item = (&str, &str)> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use consigner_status::HolderStatus;
     use serde_json::json;
 
     /// Ready members, of which 1 to 3 vote. They send only the fields that the first release knows.
-    fn cluster(members: u64) -> ClusterStatus {
+    pub fn cluster(members: u64) -> ClusterStatus {
         let answers = (1..=members).map(|id| {
             let report = json!({
                 "id": id, "member": {"name": format!("node{id}"), "peer_addr": "", "api_url": ""},

@@ -5,6 +5,7 @@
 //! does not send, and keep statuses as text, so that a new status does not break an older client.
 
 mod archive;
+pub mod client_paths;
 mod cluster;
 pub mod cluster_health;
 mod duty;

@@ -31,6 +31,10 @@ pub struct Overview {
     pub keys: Section,
     /// Whether the archive keeps up.
     pub archive: Section,
+    /// Which nodes the sidecars and balancers reach.
+    pub sidecars: Section,
+    /// When the last backup was taken.
+    pub backup: Section,
     /// The certificates that expire first.
     pub certificates: Vec<CertificateRow>,
     /// Newest first.

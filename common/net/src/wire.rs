@@ -26,6 +26,10 @@ pub const NOT_AS_ADMIN_HEADER: HeaderName = HeaderName::from_static("x-consigner
 /// [`WAIT_MS_HEADER`]. A sidecar could not tell a node that holds a request from a frozen one.
 pub const CAN_WAIT_HEADER: HeaderName = HeaderName::from_static("x-consigner-can-wait");
 
+/// Marks a health check as that of a sidecar or balancer that checks several nodes. Its value is the same for all
+/// of them, so the cluster can tell which nodes the sender reaches.
+pub const PROBER_HEADER: HeaderName = HeaderName::from_static("x-consigner-prober");
+
 /// Says that a request has waited as a 425 told it to. A node whose clock is behind would otherwise
 /// hold it back a second time.
 pub const HAS_WAITED_HEADER: HeaderName = HeaderName::from_static("x-consigner-has-waited");

@@ -66,7 +66,7 @@ impl Parts {
             .context("traces")?;
 
         Ok(Self {
-            own_refusal: Arc::default(),
+            observed: Arc::default(),
             beacons: Arc::new(Beacons::new(config, chain)),
             keys,
             keyholder,
@@ -182,7 +182,7 @@ pub(super) fn cluster_options(
             parts.peer_tls.clone(),
             parts.listener_tls.clone(),
             readiness.clone(),
-            parts.own_refusal.clone(),
+            parts.observed.clone(),
             parts.beacons.clone(),
             config.preferred_leader,
         ),
@@ -263,7 +263,7 @@ pub(super) fn app(
         hosts: listener.host_allowlist,
         balancers: listener.balancers,
         recent_callers: consigner_api::RecentCallers::default(),
-        own_refusal: parts.own_refusal.clone(),
+        observed: parts.observed.clone(),
         preferred_client,
         has_clock_protection: time.is_enabled,
         follower_requests,

@@ -4,7 +4,7 @@
 use super::doppelganger::Beacons;
 use super::readiness::Readiness;
 use crate::config::ListenerName;
-use consigner_api::OwnRefusal;
+use consigner_api::Observed;
 use consigner_net::tls::ExpiryKind;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
 use consigner_raft::Describe;
@@ -18,13 +18,13 @@ pub(super) fn describer(
     peer_tls: Arc<ReloadableClientTls>,
     listener_tls: Vec<(ListenerName, Arc<ReloadableTls>)>,
     readiness: Readiness,
-    own_refusal: Arc<OwnRefusal>,
+    observed: Arc<Observed>,
     beacons: Arc<Beacons>,
     prefers_to_lead: bool,
 ) -> Describe {
     Arc::new(move || {
         let keys = keys.describe();
-        Description {
+        observed.add_to(Description {
             not_ready: readiness
                 .not_ready_reason()
                 .map(str::to_owned)
@@ -32,9 +32,8 @@ pub(super) fn describer(
             certificate: earliest_expiry(&peer_tls, &listener_tls),
             prefers_to_lead,
             beacon: Some(beacons.status()),
-            warnings: own_refusal.warning().into_iter().collect::<Vec<_>>(),
             ..keys
-        }
+        })
     })
 }
 

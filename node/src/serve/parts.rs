@@ -7,7 +7,7 @@ use super::keyholder;
 use super::token::TokenFile;
 use super::traces::Traces;
 use crate::config::ListenerName;
-use consigner_api::OwnRefusal;
+use consigner_api::Observed;
 use consigner_api::audit::Auditor;
 use consigner_keys::DecryptPool;
 use consigner_net::oauth::TokenVerifier;
@@ -41,8 +41,8 @@ pub(super) struct Parts {
     pub token: Option<TokenFile>,
     /// The verifier of access tokens.
     pub oauth: Option<Arc<TokenVerifier>>,
-    /// Where the API notes a refusal that the status is to show.
-    pub own_refusal: Arc<OwnRefusal>,
+    /// Where the API notes what the status is to show.
+    pub observed: Arc<Observed>,
     pub beacons: Arc<Beacons>,
     /// The export of traces, if it is on.
     pub traces: Option<Traces>,

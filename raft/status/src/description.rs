@@ -80,6 +80,31 @@ pub struct Description {
     /// Its beacon nodes; 0.5.0 has none.
     #[serde(default)]
     pub beacon: Option<BeaconStatus>,
+    /// The sidecars and balancers that reach it. `None` if it cannot tell, as 0.5.0 cannot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probes: Option<Probes>,
+    /// When it has last handed out a backup since its start, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup_ms: Option<u64>,
+}
+
+/// The health checks that a node has lately had from sidecars and balancers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Probes {
+    /// Whether the node has run for so short a time that some may not have found it yet.
+    pub is_early: bool,
+    pub probers: Vec<Prober>,
+}
+
+/// A sidecar or a balancer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prober {
+    /// What it calls itself towards every node. Its address may differ from node to node.
+    pub id: String,
+    /// The name in its certificate and its address, unless the caller may not see clients.
+    pub name: Option<String>,
+    /// The time since its last health check.
+    pub age_ms: u64,
 }
 
 /// A node of another cluster that has this cluster's keys.

@@ -13,8 +13,8 @@ mod proposals;
 mod resume;
 
 pub use description::{
-    CertificateEnd, DataKeyHealth, Description, DiskUse, HolderStatus, OtherSigner, SealerHealth,
-    Sealing, TimeStatus,
+    CertificateEnd, DataKeyHealth, Description, DiskUse, HolderStatus, OtherSigner, Prober, Probes,
+    SealerHealth, Sealing, TimeStatus,
 };
 pub use floor::FloorStatus;
 pub use holds::{BeaconNodeStatus, BeaconStatus, GroupState, GroupStatus, HoldsStatus};

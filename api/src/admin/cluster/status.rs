@@ -4,7 +4,7 @@
 use crate::admission::Admin;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::overview::{Document, gather, hide_seen_keys};
+use crate::overview::{Document, gather, hide_names};
 use consigner_signer::HOLDER_DEADLINE;
 use consigner_wire::ClusterStatus;
 
@@ -14,7 +14,7 @@ pub(crate) async fn get(admin: Admin) -> Json<ClusterStatus> {
         cluster.node_id(),
         cluster.cluster_status_within(HOLDER_DEADLINE).await,
     );
-    hide_seen_keys(&admin, &mut status);
+    hide_names(&admin, &mut status);
     Json(status)
 }
 
