@@ -14,6 +14,8 @@ pub struct Capacity {
     pub ready: BTreeSet<u64>,
     /// One entry for all threshold keys that have the same holders.
     pub splits: BTreeSet<Split>,
+    /// For each sidecar or balancer that is known to run, the members that it reaches.
+    pub paths: BTreeSet<BTreeSet<u64>>,
 }
 
 /// The holders of a threshold key.
@@ -31,6 +33,8 @@ pub enum Shortfall {
     Voters { left: usize, needed: usize },
     #[error("a key takes {needed} of its holders, and {left} would sign")]
     Holders { left: usize, needed: usize },
+    #[error("a sidecar or balancer reaches node {node}, and none that would be left")]
+    Paths { node: u64 },
 }
 
 impl Capacity {
@@ -51,6 +55,19 @@ impl Capacity {
                 return Err(Shortfall::Holders { left, needed });
             }
         }
+        self.keeps_paths(stopping)
+    }
+
+    /// Whether each client that reaches a serving member now still reaches one while these are stopped.
+    fn keeps_paths(&self, stopping: &[u64]) -> Result<(), Shortfall> {
+        for reached in &self.paths {
+            let serving = reached & &self.ready;
+            if let Some(&node) = serving.first()
+                && serving.iter().all(|id| stopping.contains(id))
+            {
+                return Err(Shortfall::Paths { node });
+            }
+        }
         Ok(())
     }
 
@@ -66,6 +83,7 @@ impl Capacity {
         rest.splits = splits.collect();
 
         rest.may_stop(&[])?;
+        self.keeps_paths(&[leaving])?;
         Ok(rest)
     }
 
@@ -112,6 +130,7 @@ impl Capacity {
             voters: self.voters.clone(),
             ready,
             splits: split.into_iter().collect(),
+            paths: self.paths.clone(),
         }
     }
 
@@ -279,6 +298,7 @@ mod tests {
             }]
             .into(),
             ready,
+            paths: BTreeSet::new(),
         }
     }
 
@@ -380,7 +400,7 @@ mod tests {
         let mut five = Capacity {
             voters: (1..=5).collect(),
             ready: (2..=6).collect(),
-            splits: BTreeSet::new(),
+            ..Capacity::default()
         };
         assert_eq!(five.may_stop(&[2]), Ok(()));
         assert_eq!(
@@ -406,7 +426,7 @@ mod tests {
             let capacity = Capacity {
                 voters: (1..=voters).collect(),
                 ready: (1..=ready).collect(),
-                splits: BTreeSet::new(),
+                ..Capacity::default()
             };
             assert_eq!(capacity.is_too_small(), expected, "{capacity:?}");
         }
@@ -463,5 +483,33 @@ mod tests {
                 .map(|is_requested| may_form(formation, is_requested, &[Empty, founder]));
             assert_eq!(verdicts, [unasked, requested], "{formation:?}, {founder:?}");
         }
+    }
+
+    #[test]
+    fn a_client_keeps_its_last_node() {
+        let five = |reached: &[u64], ready: &[u64]| Capacity {
+            voters: (1..=5).collect(),
+            ready: ready.iter().copied().collect(),
+            splits: [].into(),
+            paths: [(1..=5).collect(), reached.iter().copied().collect()].into(),
+        };
+        let (all, without_2) = ([1, 2, 3, 4, 5], [1, 3, 4, 5]);
+        let last = Err(Shortfall::Paths { node: 1 });
+
+        assert_eq!(five(&[1], &all).may_stop(&[1]), last);
+        assert_eq!(five(&[1], &all).without(1).map(drop), last);
+        assert_eq!(five(&[1, 2], &all).may_stop(&[1, 2]), last);
+        assert_eq!(five(&[1, 2], &without_2).may_stop(&[1]), last);
+        assert_eq!(
+            five(&[1, 2], &all)
+                .without(2)
+                .map(|rest| rest.may_stop(&[1])),
+            Ok(last)
+        );
+
+        assert_eq!(five(&[1], &all).may_stop(&[2, 3]), Ok(()));
+        assert_eq!(five(&[1, 2], &all).may_stop(&[1]), Ok(()));
+        // A client that is cut off already has nothing to lose.
+        assert_eq!(five(&[2], &without_2).may_stop(&[2]), Ok(()));
     }
 }

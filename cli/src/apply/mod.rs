@@ -20,7 +20,7 @@ use consigner_client::job::{JobError, failed, usage};
 use consigner_directory::goal::{Goal, LOCALHOST, Service};
 use consigner_directory::{Directory, admin_client, pending};
 use consigner_hosts::options::{Options, Repair, Scope};
-use consigner_hosts::package::{Build, Package};
+use consigner_hosts::package::{Content, Package};
 use consigner_hosts::plan::Step;
 use consigner_hosts::{Outcome, Stop, Tools};
 use report::{Summary, Terminal};
@@ -71,7 +71,7 @@ pub struct ApplyArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Only when a refusal names them")]
 struct Waivers {
-    /// Restart a node although the others cannot sign meanwhile
+    /// Restart a node although the others cannot sign meanwhile, or remove the last one that a client reaches
     #[arg(long)]
     allow_pause: bool,
     /// Install the package although it is older than a machine's
@@ -196,6 +196,7 @@ async fn apply_to_machines(
         json: args.json,
         goal: &goal,
         answer: Ok(()),
+        busy: None,
     };
     let Outcome {
         done,
@@ -346,10 +347,10 @@ impl ApplyArgs {
         let unusable = |error: String| usage(format!("--package {}: {error}", file.display()));
         std::fs::File::open(file).map_err(|error| unusable(error.to_string()))?;
 
-        let build = (scope == Scope::All).then(|| Build::of(file)).transpose();
+        let content = (scope == Scope::All).then(|| Content::of(file)).transpose();
         Ok(Some(Package {
             file: file.clone(),
-            build: build.map_err(|error| unusable(error.to_string()))?,
+            content: content.map_err(|error| unusable(error.to_string()))?,
             may_downgrade: self.waivers.allow_downgrades,
         }))
     }

@@ -5,8 +5,10 @@ use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::overview::join_escaped;
+use crate::progress::Busy;
 use consigner_directory::goal::Goal;
 use consigner_hosts::Operator;
+use consigner_hosts::findings::Remark;
 use consigner_hosts::plan::{Plan, Step};
 use serde_json::json;
 
@@ -30,14 +32,22 @@ pub(super) struct Terminal<'a> {
     pub json: bool,
     /// The answer to the last question.
     pub answer: CommandResult<()>,
+    /// Set from the first step on. Before it, `ssh` may ask questions, which a line of progress would hide.
+    pub busy: Option<Busy>,
 }
 
 impl Operator for Terminal<'_> {
     fn approves(&mut self, plan: &Plan) -> bool {
-        let mut lines = steps_by_host(&plan.steps);
+        let mut lines = list_steps(&plan.steps);
         lines.extend(section(
             "This cannot be done now:",
             &describe_remarks(&plan.left, self.goal),
+        ));
+        let mut clocks = plan.notes.clone();
+        clocks.retain(|note| matches!(note, Remark::ClockDiffers { .. }));
+        lines.extend(section(
+            "Before you go on:",
+            &describe_remarks(&clocks, self.goal),
         ));
         let text = join_escaped(&lines);
         if !self.json {
@@ -46,14 +56,12 @@ impl Operator for Terminal<'_> {
             text.lines().for_each(output::stderr_line);
         }
 
-        self.answer = require_confirmation(
-            self.yes,
-            "These steps are taken in the order of their numbers.",
-        );
+        self.answer = require_confirmation(self.yes, "These steps are taken one after the other.");
         self.answer.is_ok()
     }
 
     fn begins(&mut self, step: &Step, number: usize, total: usize) {
+        self.busy = Some(Busy::at("working"));
         output::stderr_line(&format!("[{number}/{total}] {}: {step}", step.place()));
     }
 }
@@ -71,7 +79,7 @@ pub(super) fn print_json(summary: &Summary, result: &CommandResult) {
 }
 
 pub(super) fn print(summary: &Summary, exit: Exit) {
-    let mut lines = steps_by_host(&summary.planned);
+    let mut lines = list_steps(&summary.planned);
     let verdict = match (summary.is_changed, exit == Exit::Done) {
         _ if !summary.planned.is_empty() => DRY_RUN,
         (false, true) if !summary.policy.is_empty() => DRY_RUN,
@@ -89,25 +97,21 @@ pub(super) fn print(summary: &Summary, exit: Exit) {
     output::line(&join_escaped(&lines));
 }
 
-fn steps_by_host(steps: &[Step]) -> Vec<String> {
-    let mut places = Vec::new();
-    for place in steps.iter().map(Step::place) {
-        if !places.contains(&place) {
-            places.push(place);
-        }
-    }
+/// Bookkeeping is left out, unless there is nothing else to show.
+fn list_steps(steps: &[Step]) -> Vec<String> {
+    let has_only_bookkeeping = steps.iter().all(Step::is_bookkeeping);
+    let shown = steps
+        .iter()
+        .filter(|step| has_only_bookkeeping || !step.is_bookkeeping());
 
     let mut lines = Vec::new();
-    for place in places {
-        lines.push(place.to_owned());
-        for (number, step) in (1..).zip(steps).filter(|(_, step)| step.place() == place) {
-            lines.push(format!("{number:>4}. {step}"));
-            lines.extend(
-                step.changes()
-                    .iter()
-                    .map(|change| format!("        {change}")),
-            );
-        }
+    for (number, step) in (1..).zip(shown) {
+        lines.push(format!("{number:>4}. {}: {step}", step.place()));
+        lines.extend(
+            step.changes()
+                .iter()
+                .map(|change| format!("        {change}")),
+        );
     }
     lines
 }

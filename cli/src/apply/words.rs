@@ -1,16 +1,19 @@
 //! Words the refusals and remarks of `consigner apply`, each with its way out.
 
 use crate::output::shell_path;
+use crate::progress::format_duration;
 use consigner_base::error::Error;
+use consigner_directory::formation::{self, Formation};
 use consigner_directory::goal::{
     BACKUP_PASSPHRASE, Goal, KEYHOLDER_FOLDER, MASTER_KEY, NO_MEMBER, Service,
 };
 use consigner_hosts::findings::{
-    BackupObstacle, Evidence, NotFormed, Refusal, Remark, RestartObstacle, Shortfall,
+    BackupObstacle, Evidence, NoLeader, NotFormed, Refusal, Remark, RestartObstacle, Shortfall,
 };
 use consigner_hosts::plan::sealing::describe_broken_tpm;
 use consigner_hosts::remote::OLD_FILES;
 use consigner_raft::VOTERS_MAX;
+use std::time::Duration;
 
 /// How many of the files that were not erased a remark names.
 const NAMED_MAX: usize = 10;
@@ -20,6 +23,9 @@ pub(crate) const NO_KEYSTORES: &str = "A repair can use your keystores instead, 
 
 const TOO_FEW_HOSTS: &str =
     "too few hosts answer to rule out another administrator's run. Make SSH work for most of them";
+
+const OPEN_PATHS: &str = "Let the machine of that sidecar or balancer through to the other nodes; `consigner cluster \
+    status` names it. To cut it off all the same, add --allow-pause";
 
 const WITHOUT_BACKUPS: &str = "If another machine takes the backups, add --skip localhost";
 
@@ -94,6 +100,23 @@ pub(super) fn describe_refusal(refusal: &Refusal, goal: &Goal) -> String {
              yourself and leave out --package",
             goal.targets[service].host
         ),
+        Refusal::OtherArchitecture {
+            service,
+            machine,
+            package,
+        } => format!(
+            "the package is for {package}, but {} is an {machine} machine. Give the package for {machine}. If the \
+             machines differ, install it there yourself, and repeat this",
+            goal.targets[service].host
+        ),
+        Refusal::Downgrade { service, from, to } => format!(
+            "the package would take {} back: {from} -> {to}. Give a newer package, or add --allow-downgrades",
+            goal.targets[service].host
+        ),
+        Refusal::KeystoresDoNotOpen(error) => format!(
+            "the keystores for the repair do not open: {error}. Correct --from or --password-file, or leave both out \
+             to use the hosts' shares"
+        ),
         Refusal::ProtectionUnchosen => format!(
             "On a public network, the new version needs beacon nodes, so that a silent key starts only \
              once no other signer was seen with it. Run `consigner init update --dir {dir} --beacon-url \
@@ -110,6 +133,12 @@ pub(super) fn describe_refusal(refusal: &Refusal, goal: &Goal) -> String {
         Refusal::HostNotFree(node) => {
             format!("{} is not free. {}", goal.host_of(*node), other_host(*node))
         }
+        Refusal::PortTaken { node, address } => format!(
+            "node {node} needs port {} on {}, but another program listens on {address}; `ss -ltnp` there names it. \
+             Stop it, or give the node other ports by naming its host as HOST:PORT",
+            address.port(),
+            goal.host_of(*node)
+        ),
         Refusal::NeedsPackage(node) => format!(
             "Consigner is not installed on {}: add --package FILE",
             goal.host_of(*node)
@@ -119,7 +148,7 @@ pub(super) fn describe_refusal(refusal: &Refusal, goal: &Goal) -> String {
             "{}\nMeanwhile, `consigner apply --only files` hands out certificates and lists",
             describe_refusal(reason, goal)
         ),
-        Refusal::NoLeader(error) => describe_no_leader(error.as_deref(), &dir),
+        Refusal::NoLeader(cause) => describe_no_leader(cause, &dir),
         Refusal::UnknownMember(node) => format!(
             "node {node} is a member, but {dir} does not have it, and so may be outdated. {}. If \
              it is meant to leave, run `consigner cluster remove --dir {dir} --id {node}`",
@@ -141,6 +170,14 @@ pub(super) fn describe_refusal(refusal: &Refusal, goal: &Goal) -> String {
         Refusal::TooFewHostsAnswer => TOO_FEW_HOSTS.to_owned(),
         Refusal::NeededNode {
             node,
+            shortfall: shortfall @ Shortfall::Paths { .. },
+            changed,
+        } => format!(
+            "a validator client cannot do without node {node}: {shortfall}. {OPEN_PATHS}. `consigner init update \
+             --dir {dir} --cancel {changed}` takes this change back"
+        ),
+        Refusal::NeededNode {
+            node,
             shortfall,
             changed,
         } => format!(
@@ -148,7 +185,7 @@ pub(super) fn describe_refusal(refusal: &Refusal, goal: &Goal) -> String {
              and change one host at a time. `consigner init update --dir {dir} --cancel {changed}` takes \
              this change back{}",
             match shortfall {
-                Shortfall::Voters { .. } => "",
+                Shortfall::Voters { .. } | Shortfall::Paths { .. } => "",
                 Shortfall::Holders { .. } =>
                     ". If too many shares are lost anyway, add --allow-too-few-holders",
             }
@@ -201,7 +238,14 @@ pub(crate) fn describe_remark(remark: &Remark, goal: &Goal) -> String {
             }
         }
 
-        Remark::NoLeader(error) => describe_no_leader(error.as_deref(), &dir),
+        Remark::ClockDiffers { host, ahead_s } => format!(
+            "The clock of {host} is {} {} this machine's. Correct the wrong one, because the nodes judge each duty \
+             by their clocks",
+            format_duration(Duration::from_secs(ahead_s.unsigned_abs())),
+            if *ahead_s > 0 { "ahead of" } else { "behind" }
+        ),
+
+        Remark::NoLeader(cause) => describe_no_leader(cause, &dir),
         Remark::Unhealthy(verdict) => {
             format!("see `consigner cluster status`, which says: {verdict}")
         }
@@ -304,6 +348,20 @@ pub(crate) fn describe_remark(remark: &Remark, goal: &Goal) -> String {
             "{sidecar} does not run: `systemctl start consigner-connect` on {} starts it",
             host_of(sidecar)
         ),
+        Remark::ClosedPath {
+            sidecar,
+            node,
+            error,
+        } => format!(
+            "{sidecar} on {} does not reach {}: {error}. Let it through that host's firewall and api.ip-allowlist",
+            host_of(sidecar),
+            name(*node)
+        ),
+        Remark::KeepsProfile(sidecar) => format!(
+            "{sidecar} on {} keeps its old list of nodes, because it reaches none in the new one. Let it through \
+             their hosts' firewalls and api.ip-allowlist",
+            host_of(sidecar)
+        ),
         Remark::NoHaproxy => format!(
             "{0} has no HAProxy: install it there. For another balancer, add --skip {0}",
             host_of(&Service::Balancer)
@@ -328,7 +386,7 @@ fn describe_not_formed(unfit: &[(u64, Option<Error>)], reason: NotFormed, goal: 
     for (node, error) in unfit {
         let host = goal.host_of(*node);
         lines.push(match error {
-            Some(error) => format!("{host} does not answer: {error}"),
+            Some(error) => format!("{host} cannot be used: {error}"),
             None => format!(
                 "{host} has a node's data in {}. If that is no longer needed, move it away",
                 goal.data_dir
@@ -338,6 +396,11 @@ fn describe_not_formed(unfit: &[(u64, Option<Error>)], reason: NotFormed, goal: 
 
     let dir = shell_path(&goal.dir);
     let restore = format!("If it is lost, run `consigner init restore --dir {dir} --to NEW`");
+    // For the planner, a directory with a joining node counts as formed, whatever it has recorded.
+    let has_formed_none = matches!(
+        formation::read(&goal.dir),
+        Ok(Formation::New | Formation::Installing)
+    );
     lines.push(match reason {
         NotFormed::Restored => {
             format!("a restored cluster is not formed: run `consigner restore --dir {dir}`")
@@ -346,6 +409,11 @@ fn describe_not_formed(unfit: &[(u64, Option<Error>)], reason: NotFormed, goal: 
             "no node of {dir} reports a cluster, and those that are to leave are not asked. Keep \
              one of them until the new nodes have joined: `consigner init update --dir {dir} \
              --cancel ID` takes a change back"
+        ),
+        NotFormed::HasHadCluster if has_formed_none => format!(
+            "no host reports a cluster, and {dir} has formed none, so no node can join or be replaced. To correct a \
+             host, write a new directory with `consigner init`. Only if you have formed its cluster by other means, \
+             and have lost it, run `consigner init restore --dir {dir} --to NEW`"
         ),
         NotFormed::HasHadCluster => format!(
             "no host reports a cluster, but {dir} has had one, and a second would lack its \
@@ -364,7 +432,18 @@ fn describe_not_formed(unfit: &[(u64, Option<Error>)], reason: NotFormed, goal: 
     lines.join("\n")
 }
 
-fn describe_no_leader(error: Option<&str>, dir: &str) -> String {
+fn describe_no_leader(NoLeader { error, unseen }: &NoLeader, dir: &str) -> String {
+    let error = error.as_deref();
+    if !unseen.is_empty() {
+        let nodes: Vec<_> = unseen.iter().map(|id| format!("node {id}")).collect();
+        return format!(
+            "the state of the cluster is unknown, because no node answers this machine ({}). By their hosts' word, \
+             these run: {}. Let this machine through to the port of their API; if their own settings shut it out, \
+             see docs/reference/apply.md#if-no-node-answers-you",
+            error.unwrap_or("no error"),
+            nodes.join(", ")
+        );
+    }
     format!(
         "no node reports a leader ({}). Most nodes must run: see `consigner cluster status --dir \
          {dir}`. If their disks are lost, use `consigner init restore`",
@@ -380,6 +459,12 @@ fn describe_restart_obstacle(obstacle: RestartObstacle) -> String {
         }
         RestartObstacle::BrokenTpm => describe_broken_tpm(),
         RestartObstacle::TooFewHostsAnswer => TOO_FEW_HOSTS.to_owned(),
+        RestartObstacle::Unseen => {
+            "it is unknown whether the others would sign meanwhile".to_owned()
+        }
+        RestartObstacle::Needed(shortfall @ Shortfall::Paths { .. }) => {
+            format!("{shortfall}. {OPEN_PATHS}")
+        }
         RestartObstacle::Needed(shortfall) => format!(
             "{shortfall}. Repeat this once a node can be spared, or accept a pause in \
              signing with `consigner apply --allow-pause`"
@@ -405,7 +490,6 @@ fn describe_backup_obstacle(obstacle: BackupObstacle, timer: &Service, dir: &str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_directory::formation::Formation;
     use consigner_directory::goal::{Protection, Target};
 
     fn goal() -> Goal {

@@ -166,6 +166,7 @@ pub async fn main(args: RestoreArgs) -> CommandResult {
         yes: args.yes,
         is_dry: args.dry_run,
         answer: Ok(()),
+        busy: None,
     };
     let end = consigner_restore::run(&tools, &job, args.dry_run, &mut terminal).await;
     terminal.conclude(end, &directory)
@@ -196,7 +197,7 @@ impl RestoreArgs {
                 scope: Scope::Joins,
                 package: self.package.clone().map(|file| Package {
                     file,
-                    build: None,
+                    content: None,
                     may_downgrade: false,
                 }),
                 overwrite: self.overwrite,

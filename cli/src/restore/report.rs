@@ -7,6 +7,7 @@ use crate::confirm::require_confirmation;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{self, shell_path};
 use crate::overview::join_escaped;
+use crate::progress::Busy;
 use consigner_base::time::now_ms;
 use consigner_client::job::{failed, usage};
 use consigner_directory::Directory;
@@ -21,6 +22,8 @@ pub(super) struct Terminal<'a> {
     pub is_dry: bool,
     /// The answer to the last question.
     pub answer: CommandResult<()>,
+    /// Set from the first step on. Before it, `ssh` may ask questions, which a line of progress would hide.
+    pub busy: Option<Busy>,
 }
 
 impl Terminal<'_> {
@@ -76,6 +79,7 @@ impl Operator for Terminal<'_> {
     }
 
     fn begins(&mut self, step: &Step, number: usize, total: usize) {
+        self.busy = Some(Busy::at("working"));
         output::stderr_line(&format!("[{number}/{total}] {step}"));
     }
 

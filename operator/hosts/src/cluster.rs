@@ -238,6 +238,11 @@ fn reported_capacity(status: &ClusterStatus) -> Capacity {
             .iter()
             .map(|holders| reported_split(status, holders))
             .collect(),
+        paths: health
+            .clients
+            .iter()
+            .map(|paths| paths.reached.clone())
+            .collect(),
     }
 }
 

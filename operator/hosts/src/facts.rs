@@ -4,13 +4,14 @@ use crate::cluster::Cluster;
 use crate::package::Build;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use consigner_base::bail;
 use consigner_base::error::Result;
+use consigner_base::{bail, time};
 use consigner_directory::goal::{NODE_FOLDER, NODE_SETTINGS, PROFILE, Service, text_of};
 use consigner_directory::revisions::{self, Revision};
 use consigner_directory::{checksum, settings};
 use consigner_safety::hosts::Occupant;
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use zeroize::Zeroizing;
 
 #[derive(Clone, Default)]
@@ -28,6 +29,16 @@ pub struct ServiceFacts {
     /// What `consigner --version` prints.
     pub version: String,
     pub build: Option<Build>,
+    /// Whether that build has a higher version than the run's package.
+    pub has_newer_package: bool,
+    /// The machine's architecture as dpkg names it. It is empty without dpkg.
+    pub architecture: String,
+    /// How many seconds the machine's clock is ahead of this machine's.
+    pub clock_ahead_s: i64,
+    /// The addresses on which some program listens on a node's host.
+    pub listening: Vec<SocketAddr>,
+    /// For a running sidecar, the result of a call to each node that was tried from its machine.
+    pub paths: BTreeMap<u64, Result<()>>,
     pub state: State,
     /// Whether the program was replaced after the service had started.
     pub runs_old_program: bool,
@@ -81,8 +92,7 @@ impl ServiceFacts {
         let mut found = Self::default();
         let mut state = "";
         let mut is_enabled = false;
-        for line in output.lines().filter_map(|line| line.strip_prefix("fact ")) {
-            let (name, value) = line.split_once(' ').unwrap_or((line, ""));
+        for (name, value) in facts_in(output) {
             let (first, rest) = value.split_once(' ').unwrap_or((value, ""));
             match name {
                 "program" if !value.is_empty() => found.program = Some(value.to_owned()),
@@ -93,6 +103,15 @@ impl ServiceFacts {
                         files: files.to_owned(),
                     });
                 }
+                "architecture" => value.clone_into(&mut found.architecture),
+                "clock" => {
+                    let ahead = value
+                        .parse()
+                        .ok()
+                        .and_then(|now: u64| now.checked_signed_diff(time::now_secs()));
+                    found.clock_ahead_s = ahead.unwrap_or_default();
+                }
+                "listens" => found.listening.extend(socket_address(value)),
                 "runs" => found.runs_old_program = value.ends_with(" (deleted)"),
                 "state" => state = value,
                 "enabled" => is_enabled = true,
@@ -206,9 +225,41 @@ impl ServiceFacts {
     }
 }
 
+/// The name and the value of each fact in a task's output.
+pub(crate) fn facts_in(output: &str) -> impl Iterator<Item = (&str, &str)> {
+    let lines = output.lines().filter_map(|line| line.strip_prefix("fact "));
+    lines.map(|line| line.split_once(' ').unwrap_or((line, "")))
+}
+
+/// Parses an address of `/proc/net/tcp`. It is in words of 32 bits, which both our platforms store little-endian.
+fn socket_address(text: &str) -> Option<SocketAddr> {
+    let (address, port) = text.split_once(':')?;
+    let mut bytes = hex::decode(address).ok()?;
+    bytes.chunks_mut(4).for_each(<[u8]>::reverse);
+    let address = match <[u8; 4]>::try_from(bytes) {
+        Ok(bytes) => IpAddr::from(bytes),
+        Err(bytes) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical(),
+    };
+    Some(SocketAddr::new(
+        address,
+        u16::from_str_radix(port, 16).ok()?,
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn listening_addresses_are_read_as_linux_writes_them() {
+        for (written, address) in [
+            ("0100007F:2328", "127.0.0.1:9000"),
+            ("00000000000000000000000001000000:0016", "[::1]:22"),
+            ("0000000000000000FFFF00000100000A:2329", "10.0.0.1:9001"),
+        ] {
+            assert_eq!(socket_address(written), address.parse().ok());
+        }
+    }
 
     #[test]
     fn half_an_answer_is_no_empty_host() {

@@ -4,7 +4,7 @@
 
 use consigner_base::error::Error;
 use consigner_directory::goal::Service;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 pub use consigner_safety::hosts::Shortfall;
 
@@ -38,6 +38,19 @@ pub enum Refusal {
         service: Service,
         program: String,
     },
+    OtherArchitecture {
+        service: Service,
+        machine: String,
+        package: String,
+    },
+    /// The package is older than the machine's, and the operator has not allowed that.
+    Downgrade {
+        service: Service,
+        from: String,
+        to: String,
+    },
+    /// A repair is due, and for this reason the operator's keystores are of no use.
+    KeystoresDoNotOpen(Error),
     /// An upgrade needs beacon nodes, or the opt-out of doppelganger protection.
     ProtectionUnchosen,
 
@@ -54,12 +67,16 @@ pub enum Refusal {
     },
     HostNotFree(u64),
     NeedsPackage(u64),
+    /// Another program listens on this address of the node's host.
+    PortTaken {
+        node: u64,
+        address: SocketAddr,
+    },
 
     // Changing the members.
     /// A change of members has to wait, for the enclosed reason. A run that only hands out files is still possible.
     ChangeMustWait(Box<Self>),
-    /// The cluster has no known leader. The text is the error of a node that has not answered, if there is one.
-    NoLeader(Option<String>),
+    NoLeader(NoLeader),
     UnknownMember(u64),
     NodeHasLeft(u64),
     TooManyNodes,
@@ -85,6 +102,15 @@ pub enum Refusal {
     SilentHolder(u64),
     /// New holders are due, and for this reason the hosts' shares do not make the keys.
     KeysNotGathered(Error),
+}
+
+/// Why no leader is known.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NoLeader {
+    /// The error of a node that has not answered, if there is one.
+    pub error: Option<String>,
+    /// The nodes that run, if no node answers this machine. The state of the cluster is unknown then.
+    pub unseen: Vec<u64>,
 }
 
 /// What shows that a machine has seen a newer copy of the directory.
@@ -116,6 +142,8 @@ pub enum RestartObstacle {
     BrokenTpm,
     /// Another run might be at work on the hosts that do not answer.
     TooFewHostsAnswer,
+    /// No node answers this machine, although some run.
+    Unseen,
     Needed(Shortfall),
 }
 
@@ -126,10 +154,14 @@ pub enum Remark {
         service: Service,
         error: Error,
     },
+    /// The host's clock is this far ahead of this machine's.
+    ClockDiffers {
+        host: String,
+        ahead_s: i64,
+    },
 
     // The cluster.
-    /// The cluster has no known leader. The text is the error of a node that has not answered, if there is one.
-    NoLeader(Option<String>),
+    NoLeader(NoLeader),
     /// What the status says of a cluster that is not healthy, although no step is left.
     Unhealthy(String),
     /// What a node says of a beacon node that it cannot use.
@@ -196,6 +228,14 @@ pub enum Remark {
     // The nodes' clients: sidecars, HAProxy and the backup timer.
     SidecarNeedsPackage(Service),
     SidecarStopped(Service),
+    /// The node serves, but a call from the sidecar's machine has failed.
+    ClosedPath {
+        sidecar: Service,
+        node: u64,
+        error: Error,
+    },
+    /// The sidecar reaches none of the nodes in its new profile.
+    KeepsProfile(Service),
     NoHaproxy,
     HaproxyStopped,
     NoBackups {

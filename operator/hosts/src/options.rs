@@ -1,7 +1,8 @@
 //! The options of one run of `apply`, as the command line has set them.
 
-use crate::package::Package;
+use crate::package::{Content, Package};
 use consigner_base::error::Error;
+use consigner_safety::hosts::Capacity;
 use std::collections::BTreeSet;
 
 /// The flags of one run.
@@ -16,7 +17,7 @@ pub struct Options {
     pub form: bool,
     /// Whether to go on although a machine has seen a newer copy of the directory.
     pub overwrite: bool,
-    /// Whether a node may restart although the others cannot sign meanwhile.
+    /// Whether a node may restart although the others cannot sign meanwhile, or leave although it is a client's last.
     pub allow_pause: bool,
     pub allow_too_few_holders: bool,
 }
@@ -39,6 +40,23 @@ pub enum Repair {
     Always,
     /// The operator has given no keystores, and for this reason the hosts' shares do not make the keys.
     Impossible(Error),
+}
+
+impl Options {
+    /// Removes from `capacity` what the operator allows a change of members to lose.
+    pub(crate) fn waive(&self, capacity: &mut Capacity) {
+        if self.allow_too_few_holders {
+            capacity.splits.clear();
+        }
+        if self.allow_pause {
+            capacity.paths.clear();
+        }
+    }
+
+    /// The package to which every machine is brought, if there is one.
+    pub(crate) fn package_content(&self) -> Option<&Content> {
+        self.package.as_ref()?.content.as_ref()
+    }
 }
 
 impl Scope {

@@ -9,9 +9,16 @@ use std::process::Command;
 #[derive(Debug, Clone)]
 pub struct Package {
     pub file: PathBuf,
-    /// The build to upgrade to. With `None`, the package is installed only on machines that have no Consigner.
-    pub build: Option<Build>,
+    /// What to upgrade to. With `None`, the package is installed only on machines that have no Consigner.
+    pub content: Option<Content>,
     pub may_downgrade: bool,
+}
+
+/// What a package file says of itself.
+#[derive(Debug, Clone)]
+pub struct Content {
+    pub(crate) build: Build,
+    pub(crate) architecture: String,
 }
 
 /// Identifies a build of the package. Two builds can have the same version, so their files are compared too.
@@ -22,7 +29,7 @@ pub struct Build {
     pub(crate) files: String,
 }
 
-impl Build {
+impl Content {
     pub fn of(package: &Path) -> Result<Self> {
         let ask = |option: &str, name: &str| {
             let mut command = Command::new("dpkg-deb");
@@ -41,8 +48,29 @@ impl Build {
             bail!("this is the package {:?}, not consigner", name.trim());
         }
         Ok(Self {
-            version: ask("--field", "Version")?.trim().to_owned(),
-            files: checksum(ask("--info", "md5sums")?),
+            build: Build {
+                version: ask("--field", "Version")?.trim().to_owned(),
+                files: checksum(ask("--info", "md5sums")?),
+            },
+            architecture: ask("--field", "Architecture")?.trim().to_owned(),
         })
+    }
+
+    /// Whether a machine of this `architecture` can install the package, as far as that is known.
+    pub(crate) fn fits(&self, architecture: &str) -> bool {
+        architecture.is_empty() || ["all", architecture].contains(&self.architecture.as_str())
+    }
+
+    pub(crate) fn is_older_than(&self, installed: &Build) -> bool {
+        let mut dpkg = Command::new("dpkg");
+        dpkg.args([
+            "--compare-versions",
+            "--",
+            &self.build.version,
+            "lt",
+            &installed.version,
+        ]);
+        self.build.version != installed.version
+            && dpkg.output().is_ok_and(|output| output.status.success())
     }
 }

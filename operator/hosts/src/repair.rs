@@ -69,6 +69,14 @@ impl Tools {
         repair.is_some_and(|job| !job.has_keystores() && job.gathered.borrow().is_none())
     }
 
+    /// Fails if the operator has given keystores that do not open.
+    pub async fn try_keystores(&self) -> Result<()> {
+        match self.repair.as_ref().filter(|job| job.has_keystores()) {
+            Some(job) => job.request.supply.open_one().await,
+            None => Ok(()),
+        }
+    }
+
     /// Drops the gathered keys, because other keys are wanted now.
     pub fn forget_gathered(&self) {
         if let Some(job) = &self.repair {

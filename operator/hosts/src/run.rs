@@ -30,7 +30,7 @@ const RELOAD_TIME: Duration = Duration::from_secs(2);
 pub trait Operator {
     /// Shows a plan, and returns whether to carry it out.
     fn approves(&mut self, plan: &Plan) -> bool;
-    /// Announces a step, which is the `number`th of `total`.
+    /// Announces a step, which is the `number`th of `total`. Bookkeeping is neither announced nor counted.
     fn begins(&mut self, step: &Step, number: usize, total: usize);
 }
 
@@ -87,6 +87,7 @@ pub async fn run(
         options,
         failed: BTreeMap::new(),
         locks: None,
+        has_tried_keystores: false,
         notes: Vec::new(),
         outcome: Outcome::default(),
     };
@@ -107,6 +108,7 @@ struct Run<'a> {
     /// The services that have failed, each with its error. The run goes on without them.
     failed: BTreeMap<Service, Error>,
     locks: Option<BTreeMap<Service, Lock>>,
+    has_tried_keystores: bool,
     notes: Vec<Remark>,
     outcome: Outcome,
 }
@@ -146,14 +148,7 @@ impl Run<'_> {
 
     async fn look(&mut self, settle_time: Duration) -> Result<Facts, Stop> {
         let goal = &mut self.goal;
-        let facts = survey(
-            self.tools,
-            goal,
-            self.options.scope,
-            &self.failed,
-            settle_time,
-        )
-        .await;
+        let facts = survey(self.tools, goal, &self.options, &self.failed, settle_time).await;
         for (service, found) in &facts.services {
             match found {
                 Ok(found) if self.options.overwrite => {
@@ -171,7 +166,16 @@ impl Run<'_> {
 
         // A refusal must not be reported with the steps of the plan before it.
         self.outcome.rest = Plan::default();
-        self.outcome.rest = plan::plan(goal, &self.options, &facts)?;
+        let plan = plan::plan(goal, &self.options, &facts)?;
+        if !self.has_tried_keystores && plan.steps.iter().any(|step| step.action == Action::Repair)
+        {
+            self.tools
+                .try_keystores()
+                .await
+                .map_err(Refusal::KeystoresDoNotOpen)?;
+            self.has_tried_keystores = true;
+        }
+        self.outcome.rest = plan;
         Ok(facts)
     }
 
@@ -211,8 +215,12 @@ impl Run<'_> {
             if self.has_lost_a_lock() {
                 return Ok(());
             }
-            let done = self.outcome.done.len();
-            operator.begins(&step, done + 1, done + self.outcome.rest.steps.len());
+            if !step.is_bookkeeping() {
+                let count =
+                    |steps: &[Step]| steps.iter().filter(|step| !step.is_bookkeeping()).count();
+                let done = count(&self.outcome.done);
+                operator.begins(&step, done + 1, done + count(&self.outcome.rest.steps));
+            }
 
             let mut actor = Actor {
                 tools: self.tools,

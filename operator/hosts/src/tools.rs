@@ -4,14 +4,15 @@
 //! gets a new client, because a client remembers the cluster and the holders that it has met, and an
 //! earlier step may have replaced them.
 
-use crate::remote::Login;
+use crate::facts::facts_in;
+use crate::remote::{ANSWER_TIMEOUT, Login};
 use consigner_base::bail;
 use consigner_base::durable::{self, SECRET};
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_client::cross_check::View;
 use consigner_client::job::JobError;
 use consigner_client::{CallError, CheckedClient, retry};
-use consigner_directory::goal::Goal;
+use consigner_directory::goal::{Goal, Service};
 use consigner_directory::{
     admin_client, admin_profile, batch, has_declined_policy, note_formed, read_profile,
 };
@@ -33,6 +34,8 @@ use zeroize::Zeroizing;
 pub(crate) const JOIN_TOKEN: &str = "join-token";
 
 const JOIN_TOKEN_LIFE: Duration = Duration::from_hours(1);
+
+const QUOTED_BYTES_MAX: usize = 1_000;
 
 /// How long a new node may take to catch up with the log.
 const CATCH_UP_TIME: Duration = Duration::from_mins(2);
@@ -111,6 +114,23 @@ impl Tools {
         Ok(())
     }
 
+    /// A sentence with the last warning or error in the journal of node `id`. Fails if its host does not answer.
+    pub(crate) async fn last_error(&self, goal: &Goal, id: u64) -> Result<String> {
+        let host = goal.host_of(id);
+        let node = &Service::Node(id);
+        let output = self
+            .login
+            .task(host, node, &["last-error"], &[], ANSWER_TIMEOUT)
+            .await?;
+        Ok(match facts_in(&output).last() {
+            Some((_, line)) => {
+                let line = &line[..line.floor_char_boundary(QUOTED_BYTES_MAX)];
+                format!("Its last error in `journalctl -u consigner` on {host}: {line}")
+            }
+            None => format!("See `journalctl -u consigner` on {host}"),
+        })
+    }
+
     /// Creates a join token for node `id`, saves it in the node's folder, and returns it.
     ///
     /// The file also tells `init update --cancel` that the node may have joined.
@@ -177,8 +197,11 @@ impl Tools {
             allow_too_few_holders,
         };
         if let Err(error) = self.change_members(goal, &change(learner), terms).await {
-            let host = goal.host_of(id);
-            bail!("{error}. See `journalctl -u consigner` on {host}; the others must reach {peer}");
+            let cause = self
+                .last_error(goal, id)
+                .await
+                .unwrap_or_else(|error| error.to_string());
+            bail!("{error}. The others must reach node {id} at {peer}. {cause}");
         }
         Ok(())
     }

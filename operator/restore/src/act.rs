@@ -17,7 +17,7 @@ use consigner_directory::goal::REPAIR_BATCH;
 use consigner_directory::restore_record::{Record, STARTED, Stage, write_file};
 use consigner_hosts::Tools;
 use consigner_hosts::act::Actor;
-use consigner_hosts::options::Scope;
+use consigner_hosts::options::{Options, Scope};
 use consigner_hosts::survey::survey;
 use consigner_operator_keys::gather::BatchFile;
 use consigner_operator_keys::import;
@@ -407,7 +407,11 @@ impl<S: Site> Restorer<'_, S> {
             .iter()
             .map(|cluster| hex::encode(cluster.0))
             .collect();
-        let facts = survey(tools, &goal, Scope::Files, &BTreeMap::new(), Duration::ZERO).await;
+        let only_files = Options {
+            scope: Scope::Files,
+            ..Options::default()
+        };
+        let facts = survey(tools, &goal, &only_files, &BTreeMap::new(), Duration::ZERO).await;
         let plan = consigner_hosts::plan::for_clients(&goal, &job.options, &facts);
         self.left.extend(plan.left.into_iter().map(Problem::Client));
 

@@ -237,8 +237,15 @@ impl Site for Machines<'_> {
     }
 
     async fn install_package(&self, id: u64) -> Result<()> {
-        self.take_apply_step(id, Action::Package(Service::Node(id)))
-            .await
+        self.take_apply_step(
+            id,
+            Action::Package {
+                service: Service::Node(id),
+                from: None,
+                to: None,
+            },
+        )
+        .await
     }
 
     async fn set_aside(&self, host: &str, successor: Option<ClusterId>) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use super::machines::{Machines, curl_for_a_signature};
 use super::site::{Site, assert_says};
+use consigner_testkit::need;
 use serde_json::{Value, json};
 
 #[test]
@@ -25,6 +26,13 @@ fn apply_looks_before_it_acts() {
         report("idle.json"),
         json!({"changed": false, "done": [], "planned": [], "policy": [], "left": [], "notes": [], "error": null})
     );
+}
+
+#[test]
+#[ignore = "needs root, iproute2, HAProxy, curl and faketime"]
+fn the_survey_finds_what_would_break_the_plan() {
+    need::program("faketime");
+    Machines::new().run(include_str!("survey.sh"));
 }
 
 #[test]

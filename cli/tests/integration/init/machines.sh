@@ -1,7 +1,7 @@
 #!/bin/bash
 # machines.sh PROGRAM UNITS: runs ./script on a machine beside the hosts 10.0.0.1 to 10.0.0.5 and 10.0.0.8. Each has its own
 # network, /etc, /run, /var/lib and /var/cache. Start it in new network, mount and process namespaces, which end
-# everything with it. Under the names ssh, scp, sudo, apt-get, dpkg-query and systemctl it stands in for those programs.
+# everything with it. Under the names ssh, scp, sudo, apt-get, dpkg-query, systemctl and journalctl it stands in for those.
 # A host has a software TPM while its folder has a folder tpm, and under the name systemd-creds it reaches only that.
 set -eu -o pipefail
 site=/mnt
@@ -124,9 +124,12 @@ ssh)
         shift
     done
     [ -e "$site/machines/${1#*@}.pid" ] || { echo "ssh: no route to $1" >&2; exit 255; }
+    # A wrong clock stays on the caller's machine.
+    unset LD_PRELOAD FAKETIME
     on "$@"
     ;;
 systemd-creds) with_tpm /usr/bin/systemd-creds "$@" ;;
+journalctl) cat /var/lib/consigner.log ;;
 dpkg-query)
     [ "$1" = -W ] || exec cat /var/lib/package/md5sums
     sed -n 's/^Version:/installed/p' /var/lib/package/control
@@ -188,7 +191,7 @@ host)
     cp "$0" bin/host
     cp -r "$2" units
     cp "$2/../tests/interrupt" bin/
-    for name in sudo ssh scp apt-get dpkg-query systemctl systemd-creds; do ln -s host bin/$name; done
+    for name in sudo ssh scp apt-get dpkg-query systemctl journalctl systemd-creds; do ln -s host bin/$name; done
     touch bin/consigner
     mount --bind "$1" bin/consigner
     mount --rbind . $site

@@ -14,7 +14,7 @@ use overlay::Overlay;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 const HIDDEN: &str = "(hidden)";
@@ -47,6 +47,19 @@ pub fn admits_peer(text: &str, address: IpAddr) -> bool {
     };
     let entries = config::settings_in(Path::new(""), tree).texts("peer.ip-allowlist");
     entries.is_empty() || IpAllowlist::parse(&entries).is_ok_and(|list| list.allows(address))
+}
+
+/// The addresses on which a node with this configuration listens.
+pub fn listeners(text: &str) -> Vec<SocketAddr> {
+    let Ok(tree) = Tree::parse(text) else {
+        return Vec::new();
+    };
+    let settings = config::settings_in(Path::new(""), tree);
+    let names = ["api.listen", "peer.listen", "metrics.listen"];
+    let texts = names.into_iter().flat_map(|name| settings.texts(name));
+    texts
+        .filter_map(|text| config::values::listen(&text))
+        .collect()
 }
 
 /// Lists the settings that differ between two configurations. One that cannot be parsed counts as empty.

@@ -1,6 +1,7 @@
 //! Carries out one step. A plan may be minutes old by then, so a step that stops a node asks the
 //! cluster again.
 
+mod founders;
 mod restart;
 mod secrets;
 
@@ -56,7 +57,7 @@ impl Actor<'_> {
         let host = step.host.as_deref().unwrap_or_default();
         match &step.action {
             Action::Record(service) => self.put(service, "put", Vec::new()).await,
-            Action::Package(service) => self.install_package(host, service).await,
+            Action::Package { service, .. } => self.install_package(host, service).await,
             Action::Copy(service, delivery) => self.copy(service, delivery).await,
             Action::Restart {
                 id,
@@ -67,6 +68,7 @@ impl Actor<'_> {
             Action::SetAside { id, former } => self.set_aside(*id, *former).await,
             Action::Install(id) => self.install(*id).await,
             Action::Form => {
+                self.await_founders().await?;
                 formation::advance(&self.goal.dir, Formation::Forming)?;
                 self.tools.form(self.goal).await
             }
@@ -282,13 +284,10 @@ impl Actor<'_> {
         retry(self.tools.wait, |_| true, ask).await
     }
 
-    /// The capacity that a change of members must preserve. It omits the holders if the operator allows too few
-    /// of them.
+    /// The capacity that a change of members must preserve.
     fn capacity_to_keep(&self, cluster: &Cluster) -> Capacity {
         let mut capacity = cluster.capacity.clone();
-        if self.options.allow_too_few_holders {
-            capacity.splits.clear();
-        }
+        self.options.waive(&mut capacity);
         capacity
     }
 

@@ -82,8 +82,11 @@ impl Actor<'_> {
                     let host = self.goal.host_of(id);
                     return seal_spare_copies(&self.tools.login, self.goal, host).await;
                 };
-                let mut report =
-                    format!("it has not come back: {error}. See `journalctl -u consigner` there");
+                // A lost login says nothing of the node, which may not even have been restarted.
+                let cause = self.tools.last_error(self.goal, id).await.context(
+                    "its host no longer answers, so the state of the node is unknown. The next run finishes the restart",
+                )?;
+                let mut report = format!("it has not come back: {error}. {cause}");
                 if has_new_settings {
                     report += &match self.revert(id, with_keyholder, &before).await {
                         Ok(()) => ". It runs with its former settings again".to_owned(),

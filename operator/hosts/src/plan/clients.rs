@@ -59,11 +59,18 @@ impl Planner<'_> {
 
     pub(super) fn copy_files(&mut self, service: &Service, found: &ServiceFacts) {
         let target = &self.goal.targets[service];
-        let delivery = if let Service::Node(id) = service {
-            self.differences(*id, found).at_once
+        let mut differences = if let Service::Node(id) = service {
+            self.differences(*id, found)
         } else {
-            Differences::between(target, found).at_once
+            Differences::between(target, found)
         };
+        if self.would_cut_off(service, found) {
+            differences.remove(PROFILE);
+            self.plan.misses_files = true;
+            self.plan.left.push(Remark::KeepsProfile(service.clone()));
+        }
+
+        let delivery = differences.at_once;
         let is_needed = !delivery.is_empty();
         let copy = Action::Copy(service.clone(), delivery);
         if is_needed && !self.has_step(|action| *action == copy) {

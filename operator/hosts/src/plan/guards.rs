@@ -40,6 +40,7 @@ impl Planner<'_> {
                 self.check_client(service, target, found)?;
             }
             self.check_program(service, found)?;
+            self.check_package(service, found)?;
         }
         self.check_protection_is_chosen()
     }
@@ -149,6 +150,35 @@ impl Planner<'_> {
             return Ok(());
         }
         Err(Refusal::ForeignClient(service.clone()))
+    }
+
+    fn check_package(&self, service: &Service, found: &ServiceFacts) -> Result<(), Refusal> {
+        let gets_package =
+            matches!(service, Service::Node(_) | Service::Sidecar(_)) && self.needs_package(found);
+        let Some(content) = self.options.package_content().filter(|_| gets_package) else {
+            return Ok(());
+        };
+        if !content.fits(&found.architecture) {
+            return Err(Refusal::OtherArchitecture {
+                service: service.clone(),
+                machine: found.architecture.clone(),
+                package: content.architecture.clone(),
+            });
+        }
+
+        let may_downgrade = self
+            .options
+            .package
+            .as_ref()
+            .is_some_and(|package| package.may_downgrade);
+        match &found.build {
+            Some(build) if found.has_newer_package && !may_downgrade => Err(Refusal::Downgrade {
+                service: service.clone(),
+                from: build.version.clone(),
+                to: content.build.version.clone(),
+            }),
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn check_program(&self, service: &Service, found: &ServiceFacts) -> Result<(), Refusal> {

@@ -3,6 +3,7 @@
 //! A member leaves only if the directory dismisses it, and if the remaining members can still sign.
 
 use super::{Action, Planner};
+use crate::facts::State;
 use crate::findings::{NotFormed, Refusal, Remark};
 use crate::options::{Repair, Scope};
 use consigner_directory::goal::{NODE_SETTINGS, Node, Service};
@@ -11,6 +12,7 @@ use consigner_raft::VOTERS_MAX;
 use consigner_safety::hosts::{self, Formation, Founder, Occupant, Placement, Shortfall, Split};
 use consigner_safety::threshold::threshold;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 impl Planner<'_> {
     /// Plans the installation of the first nodes and the forming of their cluster, if that is due. Returns
@@ -92,7 +94,7 @@ impl Planner<'_> {
     pub(super) fn admit_nodes(&mut self) -> Result<(), Refusal> {
         let cluster = &self.facts.cluster;
         if cluster.leader.is_none() && self.options.scope == Scope::Joins {
-            return Err(Refusal::NoLeader(cluster.error.clone()));
+            return Err(Refusal::NoLeader(self.why_no_leader()));
         }
         if !self.changes_members() {
             return Ok(());
@@ -319,9 +321,7 @@ impl Planner<'_> {
     }
 
     fn drop_from_capacity(&mut self, id: u64) -> Result<(), Shortfall> {
-        if self.options.allow_too_few_holders {
-            self.capacity.splits.clear();
-        }
+        self.options.waive(&mut self.capacity);
         self.capacity = self.capacity.without(id)?;
         Ok(())
     }
@@ -355,6 +355,9 @@ impl Planner<'_> {
 
     fn prepare_host(&mut self, id: u64) -> Result<(), Refusal> {
         let service = Service::Node(id);
+        if let Some(address) = self.taken_address(id) {
+            return Err(Refusal::PortTaken { node: id, address });
+        }
         match &self.facts.services[&service] {
             Err(error) => Err(Refusal::HostUnreachable {
                 node: id,
@@ -368,6 +371,18 @@ impl Planner<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// An address of node `id` on which another program listens. While a node runs on the host, its addresses
+    /// cannot be told from those of others.
+    fn taken_address(&self, id: u64) -> Option<SocketAddr> {
+        let found = self
+            .found(id)
+            .filter(|found| found.state != State::Running)?;
+        let wanted =
+            settings::listeners(&self.goal.targets[&Service::Node(id)].text(NODE_SETTINGS));
+        let mut listening = found.listening.iter().copied();
+        listening.find(|taken| wanted.iter().any(|wanted| is_in_conflict(*wanted, *taken)))
     }
 
     /// Restarts each serving node whose installed allowlist lacks the newcomer's address, because a node reads
@@ -398,9 +413,7 @@ impl Planner<'_> {
     fn set_aside(&mut self, id: u64, occupant: Occupant) -> Result<(), Refusal> {
         let mut former = None;
         if let Occupant::Node(old) = occupant {
-            if self.options.allow_too_few_holders {
-                self.capacity.splits.clear();
-            }
+            self.options.waive(&mut self.capacity);
             if let Err(shortfall) = self.capacity.may_stop(&[old]) {
                 return Err(Refusal::NeededNode {
                     node: old,
@@ -420,4 +433,12 @@ impl Planner<'_> {
         self.settled.insert(id);
         self.capacity.ready.insert(id);
     }
+}
+
+/// Whether two programs certainly cannot listen on these addresses. A program on `[::]` may leave IPv4 to others.
+fn is_in_conflict(one: SocketAddr, other: SocketAddr) -> bool {
+    let has_wildcard = one.ip().is_unspecified() || other.ip().is_unspecified();
+    one.port() == other.port()
+        && one.is_ipv4() == other.is_ipv4()
+        && (has_wildcard || one.ip() == other.ip())
 }

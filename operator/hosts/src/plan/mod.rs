@@ -10,6 +10,7 @@ mod files;
 mod guards;
 mod members;
 mod nodes;
+mod paths;
 pub mod sealing;
 mod step;
 #[cfg(test)]
@@ -21,9 +22,13 @@ pub use step::{Action, Delivery, Waiver};
 use crate::facts::{Facts, ServiceFacts};
 use crate::findings::{Refusal, Remark};
 use crate::options::{Options, Scope};
+use crate::package::Content;
 use consigner_directory::goal::{Goal, Service, Target};
 use consigner_safety::hosts::{Capacity, Occupant};
 use std::collections::BTreeSet;
+
+/// A slot. A machine's answer takes far less to arrive, so a larger difference is one of the clocks.
+const CLOCK_DIFFERENCE_MAX_S: u64 = 12;
 
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
@@ -48,6 +53,7 @@ fn as_waiting_change(refusal: Refusal) -> Refusal {
 pub fn plan(goal: &Goal, options: &Options, facts: &Facts) -> Result<Plan, Refusal> {
     let mut planner = Planner::new(goal, options, facts);
     planner.check_machines()?;
+    planner.add_paths();
     // Revisions are recorded first, so that the machines expose an outdated copy of the directory even if this
     // run is killed.
     planner.record_revisions();
@@ -66,8 +72,10 @@ pub fn plan(goal: &Goal, options: &Options, facts: &Facts) -> Result<Plan, Refus
     planner.upgrade_sidecars();
     planner.start_backups();
     planner.report_unreached();
+    planner.report_clocks();
     if options.scope != Scope::Files {
         planner.report_health();
+        planner.report_closed_paths();
     }
     Ok(planner.plan)
 }
@@ -153,9 +161,15 @@ impl<'a> Planner<'a> {
     }
 
     fn needs_package(&self, found: &ServiceFacts) -> bool {
-        self.options.package.as_ref().is_some_and(|package| {
-            found.program.is_none() || (package.build.is_some() && package.build != found.build)
-        })
+        let differs = |content: &Content| match &found.build {
+            // The operator has installed this version for another architecture there.
+            Some(build) if !content.fits(&found.architecture) => {
+                build.version != content.build.version
+            }
+            build => build.as_ref() != Some(&content.build),
+        };
+        self.options.package.is_some()
+            && (found.program.is_none() || self.options.package_content().is_some_and(differs))
     }
 
     /// Plans the installation of the package if it is needed. Several services can share a machine, which gets
@@ -163,10 +177,31 @@ impl<'a> Planner<'a> {
     fn install_package(&mut self, service: &Service, found: &ServiceFacts) {
         let host = &self.goal.targets[service].host;
         let is_planned = self.plan.steps.iter().any(|step| {
-            step.host.as_ref() == Some(host) && matches!(step.action, Action::Package(_))
+            step.host.as_ref() == Some(host) && matches!(step.action, Action::Package { .. })
         });
         if self.needs_package(found) && !is_planned {
-            self.on(host, Action::Package(service.clone()));
+            let package = Action::Package {
+                service: service.clone(),
+                from: found.build.as_ref().map(|build| build.version.clone()),
+                to: self
+                    .options
+                    .package_content()
+                    .map(|content| content.build.version.clone()),
+            };
+            self.on(host, package);
+        }
+    }
+
+    fn report_clocks(&mut self) {
+        let mut hosts = BTreeSet::new();
+        for (_, Target { host, .. }, found) in self.reached() {
+            let ahead_s = found.clock_ahead_s;
+            if ahead_s.unsigned_abs() > CLOCK_DIFFERENCE_MAX_S && hosts.insert(host) {
+                self.plan.notes.push(Remark::ClockDiffers {
+                    host: host.clone(),
+                    ahead_s,
+                });
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use super::files::Differences;
 use super::sealing::KeyStorage;
 use super::{Action, Planner, Waiver};
 use crate::facts::{ServiceFacts, State};
-use crate::findings::{Remark, RestartObstacle};
+use crate::findings::{NoLeader, Remark, RestartObstacle};
 use crate::options::Scope;
 use consigner_directory::goal::{Protection, Service};
 use consigner_safety::hosts::{Occupant, excludes_other_runs};
@@ -111,6 +111,7 @@ impl<'a> Planner<'a> {
         let waiver = match self.capacity.may_stop(&[id]) {
             Ok(()) => None,
             Err(_) if accepts_pause => Some(Waiver::PauseAccepted),
+            Err(_) if !self.unseen_nodes().is_empty() => return Err(RestartObstacle::Unseen),
             Err(shortfall) => {
                 return Err(RestartObstacle::Needed(shortfall));
             }
@@ -126,10 +127,30 @@ impl<'a> Planner<'a> {
         excludes_other_runs(reached.count(), members.len())
     }
 
+    pub(super) fn why_no_leader(&self) -> NoLeader {
+        NoLeader {
+            error: self.facts.cluster.error.clone(),
+            unseen: self.unseen_nodes(),
+        }
+    }
+
+    /// The nodes that run by their hosts' word, if none at all answers this machine. They may well be signing.
+    fn unseen_nodes(&self) -> Vec<u64> {
+        let runs = |id: &u64| {
+            self.occupant(*id) == Occupant::Node(*id)
+                && self
+                    .found(*id)
+                    .is_some_and(|found| found.state == State::Running)
+        };
+        let ids = self.goal.nodes.iter().map(|node| node.id);
+        ids.filter(|id| self.facts.cluster.answering.is_empty() && runs(id))
+            .collect()
+    }
+
     pub(super) fn report_health(&mut self) {
         let cluster = &self.facts.cluster;
         if cluster.leader.is_none() && !self.has_step(|action| *action == Action::Form) {
-            self.plan.left.push(Remark::NoLeader(cluster.error.clone()));
+            self.plan.left.push(Remark::NoLeader(self.why_no_leader()));
         }
 
         self.plan.notes.extend(

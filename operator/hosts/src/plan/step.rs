@@ -18,7 +18,12 @@ pub struct Step {
 pub enum Action {
     /// Gives the machine the directory's revisions.
     Record(Service),
-    Package(Service),
+    /// Installs the package. The versions are `None` where they are unknown.
+    Package {
+        service: Service,
+        from: Option<String>,
+        to: Option<String>,
+    },
     /// Copies files that need no restart. Of a node's configuration, only the list of exits is copied.
     Copy(Service, Delivery),
     Restart {
@@ -108,6 +113,11 @@ impl Step {
         self.host.as_deref().unwrap_or("the cluster")
     }
 
+    /// Whether the step changes nothing that a service reads.
+    pub const fn is_bookkeeping(&self) -> bool {
+        matches!(self.action, Action::Record(_))
+    }
+
     pub fn changes(&self) -> &[Change] {
         self.delivery().map_or(&[], |delivery| &delivery.changes)
     }
@@ -128,7 +138,10 @@ impl Step {
                 ..
             }
             | Action::Seal(id, _) => Some(Service::Node(*id)),
-            Action::Package(Service::Node(_))
+            Action::Package {
+                service: Service::Node(_),
+                ..
+            }
             | Action::Restart { .. }
             | Action::SetAside { .. }
             | Action::Install(_)
@@ -141,7 +154,7 @@ impl Step {
             | Action::Erase(_)
             | Action::Repair => None,
             Action::Record(service)
-            | Action::Package(service)
+            | Action::Package { service, .. }
             | Action::Copy(service, _)
             | Action::StartSidecar { service, .. } => Some(service.clone()),
             Action::ConfigureBalancer { .. } => Some(Service::Balancer),
@@ -153,7 +166,15 @@ impl Step {
     fn describe(&self) -> (&'static str, String) {
         match &self.action {
             Action::Record(service) => ("record", format!("note the directory's revision for {service}")),
-            Action::Package(_) => ("package", "install the package".to_owned()),
+            Action::Package { from, to, .. } => {
+                let versions = match (from, to) {
+                    (_, None) => String::new(),
+                    (None, Some(to)) => format!(": {to}"),
+                    (Some(from), Some(to)) if from == to => format!(": another build of {to}"),
+                    (Some(from), Some(to)) => format!(": {from} -> {to}"),
+                };
+                ("package", format!("install the package{versions}"))
+            }
             Action::Copy(service, delivery) => ("copy", format!("give {service} {}", delivery.labels().join(", "))),
             Action::Restart { id, delivery, has_new_program, waiver } => {
                 let mut news = delivery.labels();

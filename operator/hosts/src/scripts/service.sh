@@ -31,6 +31,7 @@ survey() {
     fact version "$(consigner --version 2>/dev/null)"
     fact package "$(dpkg-query -W -f '${db:Status-Status} ${Version}' consigner 2>/dev/null)" \
         "$(dpkg-query --control-show consigner md5sums 2>/dev/null | checksum)"
+    fact architecture "$(dpkg --print-architecture 2>/dev/null)"
     if state=$(systemctl is-active "$unit"); then
         state=active
         fact runs "$(readlink "/proc/$(main_pid)/exe")"
@@ -54,8 +55,33 @@ survey() {
             ;;
         esac
     done
-    if [ "$unit" = consigner ]; then survey_secrets "$1"; fi
+    if [ "$unit" = consigner ]; then
+        survey_secrets "$1"
+        # The state 0A is that of a listening socket.
+        sed -n 's/^ *[0-9]*: \([^ ]*\) [^ ]* 0A .*/fact listens \1/p' /proc/net/tcp /proc/net/tcp6 2>/dev/null || true
+    fi
+    fact clock "$(date +%s)"
     fact end
+}
+
+# call URL SECONDS RETRIES: as the sidecar would.
+call() {
+    curl -fsS --noproxy '*' --max-time "$2" --retry "$3" --cacert "$to/ca.pem" --cert "$to/cert.pem" --key "$to/key.pem" \
+        "$1" >/dev/null
+}
+
+# survey_paths URL...
+survey_paths() {
+    echo
+    command -v curl >/dev/null || return 0
+    for url; do
+        if error=$(call "$url/upcheck" 5 1 2>&1); then
+            fact reaches "$url"
+        else
+            fact misses "$url" "$(printf '%s\n' "$error" | grep '^curl: ' | tail -n 1)"
+        fi &
+    done
+    wait
 }
 
 # survey_secrets DATA_DIR
@@ -258,9 +284,12 @@ start-timer)
     sync -f /etc
     ;;
 reload) systemctl try-reload-or-restart "$unit" ;;
-call)
-    curl -fsS --noproxy '*' --max-time 10 --retry "$2" --cacert "$to/ca.pem" --cert "$to/cert.pem" --key "$to/key.pem" \
-        "$1/api/v1/eth2/publicKeys" >/dev/null
+survey-paths) survey_paths "$@" ;;
+call) call "$1/api/v1/eth2/publicKeys" 10 "$2" ;;
+last-error)
+    echo
+    timeout 10 journalctl --unit "$unit" --since -10min --lines 500 --output cat --quiet 2>/dev/null |
+        sed -nE '/^consigner: |\b(WARN|ERROR)\b/s/^/fact said /p' | tail -n 1
     ;;
 stays-up)
     # systemd calls a service started before it has bound its port.

@@ -33,7 +33,8 @@ use consigner_client::cross_check::{View, tags};
 use consigner_client::job::{JobResult, usage};
 use consigner_client::keys::{self, ImportTerms};
 use consigner_client::{CallError, CheckedClient};
-use consigner_keys::source::{Leftover, LeftoverKind, LoosePermissions};
+use consigner_key_services::fetcher;
+use consigner_keys::source::{Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome};
 use consigner_keys::{Candidate, DecryptPool, Material, SecretKey};
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
@@ -64,6 +65,37 @@ pub struct Supply {
 }
 
 impl Supply {
+    /// Opens one key, so that a wrong password shows before a job has changed anything. It tries a few, because a
+    /// single bad file does not fail an import either.
+    pub async fn open_one(&self) -> Result<()> {
+        const TRIES: usize = 3;
+        let gathered = source::gather(&self.sources, LoosePermissions::Warn).await;
+        let mut failure = gathered
+            .failures()
+            .next()
+            .map(|(source, error)| format!("{source}: {}", one_line(error)));
+
+        let mut candidates = gathered.candidates;
+        candidates.sort_by_key(|candidate| matches!(candidate.material, Material::Failed(_)));
+        for candidate in candidates.into_iter().take(TRIES) {
+            let mut loading =
+                Loading::new(vec![candidate], self.pool.clone(), Some(fetcher()), |_| {
+                    false
+                });
+            match loading.next().await {
+                Some(Loaded {
+                    outcome: Outcome::Failed(error),
+                    origin,
+                    ..
+                }) => {
+                    failure.get_or_insert(format!("{origin}: {}", one_line(&error)));
+                }
+                Some(_) | None => return Ok(()),
+            }
+        }
+        failure.map_or(Ok(()), |failure| bail!("{failure}"))
+    }
+
     /// Creates an importer. This checks the beacon nodes, but not yet whether any node of the cluster is trusted.
     pub(crate) async fn importer(&self, client: &CheckedClient) -> Result<Importer> {
         let beacons = Beacons::connect(client, &self.beacon_urls).await?;

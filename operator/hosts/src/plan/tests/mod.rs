@@ -1,11 +1,13 @@
 mod protection;
 mod secrets;
+mod survey;
 mod world;
 
 use super::Plan;
 use crate::facts::State;
 use crate::findings::{NotFormed, Refusal, Remark};
 use crate::options::{Options, Repair, Scope};
+use crate::package::{Build, Content};
 use consigner_directory::goal::{NODE_SETTINGS, Service};
 use consigner_safety::hosts::Formation;
 use fastrand::Rng;
@@ -24,6 +26,16 @@ fn without_shares() -> Options {
     Options {
         repair: Repair::Impossible(too_few_shares()),
         ..Options::default()
+    }
+}
+
+fn content(version: &str) -> Content {
+    Content {
+        build: Build {
+            version: version.to_owned(),
+            files: String::new(),
+        },
+        architecture: "amd64".to_owned(),
     }
 }
 

@@ -1,10 +1,11 @@
 //! The choice of doppelganger protection, on hosts that run 0.5.0.
 
+use super::content;
 use super::installed;
 use super::world::{Directory, World};
 use crate::findings::{Refusal, Remark};
 use crate::options::Options;
-use crate::package::{Build, Package};
+use crate::package::Package;
 use crate::plan::Action;
 use consigner_directory::goal::{NODE_SETTINGS, Protection};
 
@@ -20,10 +21,7 @@ fn on_the_last_release(protection: Protection) -> (World, Directory) {
 fn upgrade() -> Options {
     let package = Some(Package {
         file: "new.deb".into(),
-        build: Some(Build {
-            version: "0.6.0".to_owned(),
-            files: String::new(),
-        }),
+        content: Some(content("0.6.0")),
         may_downgrade: false,
     });
     Options {

@@ -1,11 +1,12 @@
 //! Which secrets are sealed, and which are erased.
 
+use super::content;
 use super::world::{Directory, World};
 use super::{installed, outline, without_shares};
 use crate::facts::{ServiceFacts, Tpm};
 use crate::findings::Remark;
 use crate::options::Options;
-use crate::package::{Build, Package};
+use crate::package::Package;
 use crate::plan::erasure::Erasure;
 use crate::plan::{Action, Plan};
 use consigner_directory::checksum;
@@ -121,10 +122,7 @@ fn the_plain_key_returns_before_an_older_program_starts() {
     seal(&mut world.host("host1").found, KEY);
     let package = Some(Package {
         file: "old.deb".into(),
-        build: Some(Build {
-            version: "0.5.0".to_owned(),
-            files: String::new(),
-        }),
+        content: Some(content("0.5.0")),
         may_downgrade: true,
     });
 
@@ -142,7 +140,7 @@ fn the_plain_key_returns_before_an_older_program_starts() {
         steps_on_first(&plan),
         [
             "give node 1 sealing.key",
-            "install the package",
+            "install the package: 0.5.0",
             "restart node 1 with the new program"
         ]
     );

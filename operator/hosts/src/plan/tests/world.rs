@@ -153,6 +153,8 @@ pub struct World {
     pub learners: BTreeSet<u64>,
     /// Among whom the keys are split, if they are.
     pub holders: Option<BTreeSet<u64>>,
+    /// Whether a firewall keeps the administrator from every node's API.
+    pub is_unseen: bool,
     former_members: BTreeSet<u64>,
 }
 
@@ -344,6 +346,9 @@ impl World {
     fn cluster(&self, goal: &Goal) -> Cluster {
         let wanted: BTreeSet<_> = goal.nodes.iter().map(|node| node.id).collect();
         let mut cluster = Cluster::default();
+        if self.is_unseen {
+            return cluster;
+        }
         cluster
             .answering
             .extend(wanted.iter().filter(|id| self.runs(**id)));
