@@ -15,6 +15,8 @@ const HELD_RECORDS_MAX: usize = 1 << 21;
 /// As many warnings as a report can have of the records that it sees.
 const WARNINGS_MAX: usize = 32;
 
+type Validators = BTreeMap<PublicKey, Records>;
+
 /// The findings about a validator's records that are no longer held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Omitted {
@@ -86,52 +88,73 @@ fn keep_newest<T: Copy + Ord>(records: &mut Vec<T>, newest: usize, time_of: fn(&
     records.truncate(newest.max(1 + usize::from(has_rival)));
 }
 
-/// Adds `records` to those of a validator, and condenses every validator that has more than its part of
-/// [`HELD_RECORDS_MAX`].
-pub(super) fn absorb(
-    validators: &mut BTreeMap<PublicKey, Records>,
-    public_key: PublicKey,
-    records: Records,
-) -> Result<(), InterchangeError> {
-    let part_of = |count: usize| HELD_RECORDS_MAX / count.next_power_of_two();
-    let former_part = part_of(validators.len());
-    validators.entry(public_key).or_default().append(records);
-    if validators.len() > VALIDATORS_MAX {
-        return Err(InterchangeError::Invalid(format!(
-            "there are more than {VALIDATORS_MAX} validators: import them in several parts"
-        )));
-    }
+/// Counts the records that are added to a history, and condenses it whenever they become too many.
+#[derive(Debug)]
+pub struct RecordBudget {
+    held: usize,
+    limit: usize,
+}
 
-    // The parts are halved only when the validators have doubled, so visiting them all then takes linear time.
-    let part = part_of(validators.len());
-    let visited = if part < former_part {
-        validators.range_mut(..)
-    } else {
-        validators.range_mut(public_key..=public_key)
-    };
-    for (key, records) in visited.filter(|(_, records)| records.count() > part) {
-        // Half of the part stays free, so that the next entry does not cause another sort.
-        records.condense(*key, part / 4);
+impl Default for RecordBudget {
+    fn default() -> Self {
+        Self {
+            held: 0,
+            limit: HELD_RECORDS_MAX,
+        }
     }
-    Ok(())
+}
+
+impl RecordBudget {
+    pub(super) fn add(
+        &mut self,
+        validators: &mut Validators,
+        public_key: PublicKey,
+        records: Records,
+    ) -> Result<(), InterchangeError> {
+        self.held += records.count();
+        validators.entry(public_key).or_default().append(records);
+        if validators.len() > VALIDATORS_MAX {
+            return Err(InterchangeError::Invalid(format!(
+                "there are more than {VALIDATORS_MAX} validators: import them in several parts"
+            )));
+        }
+
+        if self.held > self.limit {
+            // Half of the budget is freed, so that the time for condensing stays linear. If the maxima alone need
+            // more than that, the budget grows.
+            self.held = condense_alike(validators, self.limit / 2);
+            self.limit = self.limit.max(self.held + self.limit / 2);
+        }
+        Ok(())
+    }
+}
+
+/// Gives each validator the same part of `records_max`, but at least its maxima. Returns how many records remain.
+fn condense_alike(validators: &mut Validators, records_max: usize) -> usize {
+    let newest = records_max / (2 * validators.len());
+    let condense = |(key, records): (&PublicKey, &mut Records)| {
+        records.condense(*key, newest);
+        records.count()
+    };
+    validators.iter_mut().map(condense).sum()
 }
 
 impl Interchange {
-    /// Like [`Self::merge`], but drops older records where the memory would otherwise grow with the files.
-    pub fn merge_condensed(&mut self, other: Self) -> Result<(), InterchangeError> {
+    /// Like [`Self::merge`], but drops older records once all files together exceed the `budget`.
+    pub fn merge_within(
+        &mut self,
+        other: Self,
+        budget: &mut RecordBudget,
+    ) -> Result<(), InterchangeError> {
         other.check_genesis(&self.genesis_validators_root)?;
         let mut entries = other.validators.into_iter();
-        entries.try_for_each(|(key, records)| absorb(&mut self.validators, key, records))
+        entries.try_for_each(|(key, records)| budget.add(&mut self.validators, key, records))
     }
 
-    /// Condenses the validators alike, if they have more than `records_max` records. Each keeps at least its maxima.
+    /// Condenses the validators alike, if they have more than `records_max` records.
     pub fn condense(&mut self, records_max: usize) {
-        if self.validators.values().map(Records::count).sum::<usize>() <= records_max {
-            return;
-        }
-        let newest = records_max / (2 * self.validators.len());
-        for (key, records) in &mut self.validators {
-            records.condense(*key, newest);
+        if self.validators.values().map(Records::count).sum::<usize>() > records_max {
+            condense_alike(&mut self.validators, records_max);
         }
     }
 }
@@ -201,36 +224,29 @@ mod tests {
                 .collect(),
             ..Records::default()
         };
-        let key = |number: u32| {
-            let mut key = KEY;
-            key.0[..4].copy_from_slice(&number.to_le_bytes());
-            key
+        let mut budget = RecordBudget {
+            held: 0,
+            limit: 1000,
         };
+        let mut validators = Validators::new();
+        let keys = (0..10).map(|byte| PublicKey([byte; 48]));
 
-        // The first validator's part shrinks while the others come, and it has no further entry.
-        let mut validators = BTreeMap::new();
-        absorb(&mut validators, key(0), votes(1..1001)).unwrap();
-        assert_eq!(validators[&key(0)].count(), 1000);
-        for number in 1..5000 {
-            absorb(&mut validators, key(number), Records::default()).unwrap();
-        }
-        for page in 0..10 {
-            absorb(
-                &mut validators,
-                key(1),
-                votes(page * 100 + 1..page * 100 + 101),
-            )
-            .unwrap();
+        // The files have an entry for each validator and each ten epochs.
+        for page in 0..50 {
+            for key in keys.clone() {
+                budget
+                    .add(&mut validators, key, votes(page * 10 + 1..page * 10 + 11))
+                    .unwrap();
+            }
+            let held: usize = validators.values().map(Records::count).sum();
+            assert!(held <= 1000, "{held}");
+            // Nothing is dropped before the budget is used up.
+            assert_eq!(held as u64 == (page + 1) * 100, page < 10, "{page}");
         }
 
-        for records in [0, 1].map(|number| &validators[&key(number)]) {
-            assert!(
-                records.count() <= HELD_RECORDS_MAX / 5000,
-                "{}",
-                records.count()
-            );
-            assert_eq!(records.count() + records.omitted.records, 1000);
-            assert_eq!(reduce(KEY, records), reduce(KEY, &votes(1..1001)));
+        for records in validators.values() {
+            assert_eq!(records.count() + records.omitted.records, 500);
+            assert_eq!(reduce(KEY, records), reduce(KEY, &votes(1..501)));
         }
     }
 }

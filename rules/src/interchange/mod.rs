@@ -20,7 +20,7 @@ use crate::command::HistoryImport;
 use crate::network::Network;
 use crate::primitives::{Epoch, PublicKey, Root, Slot};
 pub use complete::{Floors, add_change, add_history};
-pub use condense::Omitted;
+pub use condense::{Omitted, RecordBudget};
 pub use report::ValidatorReport;
 use std::collections::BTreeMap;
 use std::fmt;

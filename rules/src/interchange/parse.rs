@@ -1,6 +1,6 @@
 //! Parses and validates an [`Interchange`]; reports the first error with its path.
 
-use super::condense::absorb;
+use super::condense::RecordBudget;
 use super::raw::{self, Decimal, FromJson, List, RawField, Scalar};
 use super::{
     FORMAT_VERSION, Interchange, InterchangeError, Records, SignedAttestation, SignedBlock,
@@ -102,6 +102,7 @@ struct Entries<const CONDENSES: bool> {
 impl<'de, const CONDENSES: bool> FromJson<'de> for Entries<CONDENSES> {
     fn from_array<A: SeqAccess<'de>>(mut items: A) -> Result<RawField<Self>, A::Error> {
         let mut validators = Ok(BTreeMap::new());
+        let mut budget = RecordBudget::default();
         let mut failed_deletion = None;
         for index in 0.. {
             let Some(entry) = items.next_element()? else {
@@ -112,7 +113,7 @@ impl<'de, const CONDENSES: bool> FromJson<'de> for Entries<CONDENSES> {
                 let (key, records) =
                     parse_validator(entry, &Path::Root.field("data").index(index))?;
                 if CONDENSES {
-                    absorb(&mut validators, key, records)?;
+                    budget.add(&mut validators, key, records)?;
                 } else {
                     validators.entry(key).or_default().append(records);
                 }

@@ -4,7 +4,7 @@ use consigner_base::format::BinaryFormat;
 use consigner_base::{file, text};
 use consigner_client::job::{JobError, JobResult, failed, usage};
 use consigner_keys::source::{looks_like_history, looks_like_keystore};
-use consigner_rules::interchange::{Interchange, InterchangeError, TEXT_BYTES_MAX};
+use consigner_rules::interchange::{Interchange, InterchangeError, RecordBudget, TEXT_BYTES_MAX};
 use serde::de::IgnoredAny;
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -28,23 +28,23 @@ const NON_HISTORY_NAME_PARTS: &[&str] =
 /// sign slashable messages. Only a client's own database is skipped, and passed to `on_database`.
 pub fn read_histories(paths: &[PathBuf], on_database: &dyn Fn(&Path)) -> JobResult<Interchange> {
     let mut merged: Option<Interchange> = None;
+    let mut budget = RecordBudget::default();
     for root in paths {
         let mut found_history = false;
         for path in list_files(root, 0)? {
             let Some(history) = read_history(&path, path == *root, on_database)? else {
                 continue;
             };
-            match &mut merged {
-                Some(merged) => merged.merge_condensed(history).map_err(|error| {
-                    let path = path.display();
-                    failed(if matches!(error, InterchangeError::OtherChain { .. }) {
-                        format!("{path} is for another chain than the files before it: pass only the files of one network")
-                    } else {
-                        format!("with {path}, {error}")
-                    })
-                })?,
-                None => merged = Some(history),
-            }
+            let all =
+                merged.get_or_insert_with(|| Interchange::new(*history.genesis_validators_root()));
+            all.merge_within(history, &mut budget).map_err(|error| {
+                let path = path.display();
+                failed(if matches!(error, InterchangeError::OtherChain { .. }) {
+                    format!("{path} is for another chain than the files before it: pass only the files of one network")
+                } else {
+                    format!("with {path}, {error}")
+                })
+            })?;
             found_history = true;
         }
 
