@@ -1,6 +1,7 @@
 //! One line that shows the progress of a long command: rewritten on a terminal, repeated every few
 //! seconds in a log.
 
+use crate::output::STDERR_PREFIX;
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -23,7 +24,7 @@ static SCREEN: Mutex<Screen> = Mutex::new(Screen {
 
 struct Screen {
     has_progress: bool,
-    /// When something other than a [`Busy`] was last written.
+    /// When a line or a count was last written.
     written_at: Option<Instant>,
 }
 
@@ -59,9 +60,30 @@ pub struct Busy {
 
 impl Busy {
     pub fn at(work: &'static str) -> Self {
+        Self::start(
+            move |screen, took| screen.draw(&format!("{work}, {took}")),
+            SILENCE_MAX,
+        )
+    }
+
+    /// For work during which `ssh` or `sudo` may ask a question. It adds lines, and so erases none.
+    pub fn beside_prompts() -> Self {
+        let add_line = |screen: &mut Screen, took: String| {
+            screen.draw("");
+            let _closed_by_the_reader =
+                writeln!(std::io::stderr(), "{STDERR_PREFIX}still at it, {took}");
+            screen.written_at = Some(Instant::now());
+        };
+        Self::start(add_line, 2 * LOG_INTERVAL)
+    }
+
+    fn start(show: impl Fn(&mut Screen, String) + Send + 'static, silence_max: Duration) -> Self {
         let start = || {
             let (sender, receiver) = mpsc::channel();
-            (sender, std::thread::spawn(move || tick(work, &receiver)))
+            (
+                sender,
+                std::thread::spawn(move || tick(show, silence_max, &receiver)),
+            )
         };
         Self {
             ticker: std::io::stderr().is_terminal().then(start),
@@ -77,18 +99,15 @@ impl Busy {
     }
 }
 
-fn tick(work: &str, end: &mpsc::Receiver<()>) {
+fn tick(show: impl Fn(&mut Screen, String), silence_max: Duration, end: &mpsc::Receiver<()>) {
     let started_at = Instant::now();
     while end.recv_timeout(TERMINAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let mut screen = Screen::lock();
         let silent_since = screen
             .written_at
             .map_or(started_at, |at| at.max(started_at));
-        if silent_since.elapsed() >= SILENCE_MAX {
-            screen.draw(&format!(
-                "{work}, {}",
-                format_duration(started_at.elapsed())
-            ));
+        if silent_since.elapsed() >= silence_max {
+            show(&mut screen, format_duration(started_at.elapsed()));
         }
     }
     Screen::lock().draw("");

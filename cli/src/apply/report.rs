@@ -32,7 +32,7 @@ pub(super) struct Terminal<'a> {
     pub json: bool,
     /// The answer to the last question.
     pub answer: CommandResult<()>,
-    /// Set from the first step on. Before it, `ssh` may ask questions, which a line of progress would hide.
+    /// Shows how long the present step has taken.
     pub busy: Option<Busy>,
 }
 
@@ -61,7 +61,7 @@ impl Operator for Terminal<'_> {
     }
 
     fn begins(&mut self, step: &Step, number: usize, total: usize) {
-        self.busy = Some(Busy::at("working"));
+        self.busy = Some(Busy::beside_prompts());
         output::stderr_line(&format!("[{number}/{total}] {}: {step}", step.place()));
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Terminal<'a> {
     pub is_dry: bool,
     /// The answer to the last question.
     pub answer: CommandResult<()>,
-    /// Set from the first step on. Before it, `ssh` may ask questions, which a line of progress would hide.
+    /// Shows how long the present step has taken.
     pub busy: Option<Busy>,
 }
 
@@ -79,7 +79,7 @@ impl Operator for Terminal<'_> {
     }
 
     fn begins(&mut self, step: &Step, number: usize, total: usize) {
-        self.busy = Some(Busy::at("working"));
+        self.busy = Some(Busy::beside_prompts());
         output::stderr_line(&format!("[{number}/{total}] {step}"));
     }
 
