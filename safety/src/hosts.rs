@@ -59,7 +59,7 @@ impl Capacity {
     }
 
     /// Whether each client that reaches a serving member now still reaches one while these are stopped.
-    fn keeps_paths(&self, stopping: &[u64]) -> Result<(), Shortfall> {
+    pub fn keeps_paths(&self, stopping: &[u64]) -> Result<(), Shortfall> {
         for reached in &self.paths {
             let serving = reached & &self.ready;
             if let Some(&node) = serving.first()

@@ -25,7 +25,7 @@ const TOO_FEW_HOSTS: &str =
     "too few hosts answer to rule out another administrator's run. Make SSH work for most of them";
 
 const OPEN_PATHS: &str = "Let the machine of that sidecar or balancer through to the other nodes; `consigner cluster \
-    status` names it. To cut it off all the same, add --allow-pause";
+    status` names it. Or add --allow-pause, which accepts every pause in signing that this run may cause";
 
 const WITHOUT_BACKUPS: &str = "If another machine takes the backups, add --skip localhost";
 
@@ -357,10 +357,10 @@ pub(crate) fn describe_remark(remark: &Remark, goal: &Goal) -> String {
             host_of(sidecar),
             name(*node)
         ),
-        Remark::KeepsProfile(sidecar) => format!(
-            "{sidecar} on {} keeps its old list of nodes, because it reaches none in the new one. Let it through \
-             their hosts' firewalls and api.ip-allowlist",
-            host_of(sidecar)
+        Remark::KeepsItsNodes(client) => format!(
+            "{client} on {} keeps its old list of nodes, because it is not known to reach one in the new list. Let it \
+             through to them, and run `consigner apply` while the cluster answers this machine",
+            host_of(client)
         ),
         Remark::NoHaproxy => format!(
             "{0} has no HAProxy: install it there. For another balancer, add --skip {0}",

@@ -234,8 +234,8 @@ pub enum Remark {
         node: u64,
         error: Error,
     },
-    /// The sidecar reaches none of the nodes in its new profile.
-    KeepsProfile(Service),
+    /// The sidecar or balancer is not known to reach any node of its new list.
+    KeepsItsNodes(Service),
     NoHaproxy,
     HaproxyStopped,
     NoBackups {

@@ -7,7 +7,7 @@ use crate::remote::{ANSWER_TIMEOUT, Login};
 use crate::tools::Tools;
 use consigner_base::error::{Error, Result};
 use consigner_base::{bail, time};
-use consigner_directory::goal::{Goal, Node, PROFILE, Service, Target};
+use consigner_directory::goal::{BALANCER_SETTINGS, Goal, Node, PROFILE, Service, Target};
 use consigner_net::tls::last_issued;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -77,8 +77,8 @@ pub async fn survey(
         else {
             continue;
         };
-        // Without the cluster's answer, the paths matter only if a new profile could take the last one away.
-        let tries_all = options.scope == Scope::Files && may_lose_nodes(goal, service, found);
+        // A new profile needs an open path, also if the cluster has not said which nodes serve.
+        let tries_all = facts.cluster.leader.is_none() && may_lose_nodes(goal, service, found);
         let nodes = goal
             .nodes
             .iter()
@@ -100,7 +100,7 @@ fn check_clock(target: &Target, found: &ServiceFacts) -> Result<()> {
         {
             bail!(
                 "its clock shows {}, but {name} is valid only from {}. Correct the wrong clock. If that is this \
-                 machine's, run `consigner init renew` afterwards",
+                 machine's, then run `consigner init renew`, or write a new directory if there is no cluster yet",
                 time::format_secs(now),
                 time::format_secs(issued)
             );
@@ -109,12 +109,23 @@ fn check_clock(target: &Target, found: &ServiceFacts) -> Result<()> {
     Ok(())
 }
 
-/// Whether the directory has a new profile for a sidecar of this cluster, while a node that it leaves out may
-/// still serve.
-pub(crate) fn may_lose_nodes(goal: &Goal, sidecar: &Service, found: &ServiceFacts) -> bool {
-    goal.dismissed.values().any(Option::is_some)
-        && found.cluster_of_client(sidecar).as_ref() == Some(&goal.cluster)
-        && found.text(PROFILE) != *goal.targets[sidecar].text(PROFILE)
+/// Whether the directory has a new list of nodes for a running sidecar or balancer of this cluster, while a node that
+/// the list leaves out may still serve.
+pub(crate) fn may_lose_nodes(goal: &Goal, client: &Service, found: &ServiceFacts) -> bool {
+    let is_new = |name| {
+        goal.targets[client]
+            .files
+            .get(name)
+            .is_some_and(|file| !found.has_content(name, &file.content))
+    };
+    found.state == State::Running
+        && goal.dismissed.values().any(Option::is_some)
+        && found.cluster_of_client(client).as_ref() == Some(&goal.cluster)
+        && match client {
+            Service::Sidecar(_) => is_new(PROFILE),
+            Service::Balancer => is_new(BALANCER_SETTINGS),
+            Service::Node(_) | Service::BackupTimer(_) => false,
+        }
 }
 
 /// Calls each of `nodes` from the machine of `sidecar`. A node has no entry if the call could not be made.

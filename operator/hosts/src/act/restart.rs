@@ -83,13 +83,19 @@ impl Actor<'_> {
                     return seal_spare_copies(&self.tools.login, self.goal, host).await;
                 };
                 // A lost login says nothing of the node, which may not even have been restarted.
-                let cause = self.tools.last_error(self.goal, id).await.context(
-                    "its host no longer answers, so the state of the node is unknown. The next run finishes the restart",
-                )?;
-                let mut report = format!("it has not come back: {error}. {cause}");
+                let cause = self.tools.last_error(self.goal, id).await;
+                let mut report = match &cause {
+                    Ok(cause) => format!("it has not come back: {error}. {cause}"),
+                    Err(_) => {
+                        format!("its host has stopped answering, so its state is unknown: {error}")
+                    }
+                };
                 if has_new_settings {
                     report += &match self.revert(id, with_keyholder, &before).await {
                         Ok(()) => ". It runs with its former settings again".to_owned(),
+                        Err(_) if cause.is_err() => {
+                            ". The next run finishes the restart".to_owned()
+                        }
                         Err(error) => format!(". Its former settings have not helped: {error}"),
                     };
                 }

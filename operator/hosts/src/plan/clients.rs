@@ -64,10 +64,8 @@ impl Planner<'_> {
         } else {
             Differences::between(target, found)
         };
-        if self.would_cut_off(service, found) {
+        if matches!(service, Service::Sidecar(_)) && self.keeps_its_nodes(service, found) {
             differences.remove(PROFILE);
-            self.plan.misses_files = true;
-            self.plan.left.push(Remark::KeepsProfile(service.clone()));
         }
 
         let delivery = differences.at_once;
@@ -124,6 +122,9 @@ impl Planner<'_> {
         let is_current =
             settings.is_none_or(|file| found.has_content(BALANCER_SETTINGS, &file.content));
         if self.options.scope.has_joins() && (!is_current || found.is_unconfirmed) {
+            if self.keeps_its_nodes(&Service::Balancer, found) {
+                return;
+            }
             let is_new = !found.has(&Service::Balancer.own_file("cert.pem"));
             self.on(host, Action::ConfigureBalancer { is_new });
         } else if found.state != State::Running {

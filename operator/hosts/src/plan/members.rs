@@ -374,11 +374,11 @@ impl Planner<'_> {
     }
 
     /// An address of node `id` on which another program listens. While a node runs on the host, its addresses
-    /// cannot be told from those of others.
+    /// cannot be told from those of others, and a file `environment` may give it other ones.
     fn taken_address(&self, id: u64) -> Option<SocketAddr> {
         let found = self
             .found(id)
-            .filter(|found| found.state != State::Running)?;
+            .filter(|found| found.state != State::Running && !found.has("environment"))?;
         let wanted =
             settings::listeners(&self.goal.targets[&Service::Node(id)].text(NODE_SETTINGS));
         let mut listening = found.listening.iter().copied();

@@ -22,9 +22,23 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether the directory's profile may list none of the nodes that the sidecar reaches now.
-    pub(super) fn would_cut_off(&self, sidecar: &Service, found: &ServiceFacts) -> bool {
-        is_cut_off(found) && may_lose_nodes(self.goal, sidecar, found)
+    /// Whether a sidecar or balancer must keep its list of nodes, because the new one may have none that it reaches.
+    /// If so, that is reported as left.
+    pub(super) fn keeps_its_nodes(&mut self, client: &Service, found: &ServiceFacts) -> bool {
+        let cluster = &self.facts.cluster;
+        let has_open_path = if found.paths.is_empty() {
+            let leaving: Vec<_> = self.goal.dismissed.keys().copied().collect();
+            cluster.leader.is_some() && cluster.capacity.keeps_paths(&leaving).is_ok()
+        } else {
+            !is_cut_off(found)
+        };
+        if has_open_path || self.options.allow_pause || !may_lose_nodes(self.goal, client, found) {
+            return false;
+        }
+
+        self.plan.misses_files = true;
+        self.plan.left.push(Remark::KeepsItsNodes(client.clone()));
+        true
     }
 
     pub(super) fn report_closed_paths(&mut self) {

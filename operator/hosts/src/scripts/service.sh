@@ -15,6 +15,7 @@ if [ "$task" = keyholder ]; then
 fi
 # The files that a change has replaced. The folder exists until the service is known to run with the new ones.
 former=$to/.former
+restarted_at=/run/$unit.restarted-at
 not_reloaded=/run/$unit.not-reloaded
 drop_in=/etc/systemd/system/consigner.service.d/credentials.conf
 keyholder_drop_in=/etc/systemd/system/consigner-keyholder.service.d/sealed-key.conf
@@ -277,6 +278,7 @@ restart)
     fi
     # A further unit comes second, because a node needs its keyholder until it has stopped.
     [ $# = 0 ] || systemctl --quiet is-active "$1" || shift
+    date +@%s >"$restarted_at"
     systemctl restart "$unit" "$@"
     ;;
 start-timer)
@@ -288,7 +290,9 @@ survey-paths) survey_paths "$@" ;;
 call) call "$1/api/v1/eth2/publicKeys" 10 "$2" ;;
 last-error)
     echo
-    timeout 10 journalctl --unit "$unit" --since -10min --lines 500 --output cat --quiet 2>/dev/null |
+    # An error from before the last restart may have been mended since.
+    since=$(cat "$restarted_at" 2>/dev/null) || since=-10min
+    timeout 10 journalctl --unit "$unit" --since "$since" --lines 500 --output cat --quiet 2>/dev/null |
         sed -nE '/^consigner: |\b(WARN|ERROR)\b/s/^/fact said /p' | tail -n 1
     ;;
 stays-up)

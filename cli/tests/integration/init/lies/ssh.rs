@@ -90,7 +90,7 @@ fn answer(front: &Front, folder: &Path) {
                     false => StatusCode::INTERNAL_SERVER_ERROR,
                 },
                 headers: HeaderMap::new(),
-                body: output.stdout.into(),
+                body: without_listeners(&output.stdout).into(),
             })
         }
     };
@@ -99,6 +99,15 @@ fn answer(front: &Front, folder: &Path) {
     fs::write(folder.join("output"), body).unwrap();
     let code = if status.is_success() { "0" } else { "1" };
     fs::write(folder.join("code"), code).unwrap();
+}
+
+/// The front has the node's port, which a survey would take for another program's.
+fn without_listeners(output: &[u8]) -> Vec<u8> {
+    let lines = output.split_inclusive(|byte| *byte == b'\n');
+    lines
+        .filter(|line| !line.starts_with(b"fact listens "))
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 /// The script and the task of a command line, such as `service.sh/restart`.

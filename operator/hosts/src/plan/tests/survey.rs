@@ -151,7 +151,20 @@ fn a_sidecar_keeps_the_profile_that_has_its_last_node() {
 
     assert_eq!(outline(&plan(&[2, 3])), "copyclient");
     assert_eq!(outline(&plan(&[2])), "");
-    assert_eq!(plan(&[2]).left, [Remark::KeepsProfile(sidecar())]);
+    assert_eq!(plan(&[2]).left, [Remark::KeepsItsNodes(sidecar())]);
+}
+
+#[test]
+fn a_sidecar_that_cannot_be_tried_gets_a_shorter_profile_only_by_the_nodes_word() {
+    let (mut world, directory) = with_sidecar(&[], |directory| drop(directory.remove(2)));
+    world.host("client").found.paths.clear();
+    let is_copied = |world: &World| {
+        outline(&world.plan(&directory, &Options::default()).unwrap()).contains("copyclient")
+    };
+
+    assert!(is_copied(&world));
+    world.is_unseen = true;
+    assert!(!is_copied(&world));
 }
 
 #[test]
