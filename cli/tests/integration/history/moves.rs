@@ -77,12 +77,17 @@ pub fn create_database(postgres: &Postgres, root: Root, keys: &[PublicKey]) {
         ),
     );
 
-    for key in keys {
+    // A statement is one argument of `psql`, which may have 128 KiB.
+    for keys in keys.chunks(1_000) {
+        let rows: Vec<_> = keys
+            .iter()
+            .map(|key| format!("({})", bytes(key.as_bytes())))
+            .collect();
         postgres.sql(
             DATABASE,
             &format!(
-                "INSERT INTO validators (public_key) VALUES ({})",
-                bytes(key.as_bytes())
+                "INSERT INTO validators (public_key) VALUES {}",
+                rows.join(",")
             ),
         );
     }

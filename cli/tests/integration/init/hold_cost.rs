@@ -98,7 +98,7 @@ async fn measure(watched: &Watched, running: &[PublicKey]) -> [(&'static str, f6
         let answer = sign(&client, &duty).await;
         waits.push(asked.elapsed());
         assert!(matches!(answer, Ok(Signed::Signature(_))), "{answer:?}");
-        memory_mib = memory_mib.max(resident_mib(pid));
+        memory_mib = memory_mib.max(resident_mib(pid).unwrap());
     }
 
     let cores = meter.lap().unwrap().div_duration_f64(began.elapsed());
@@ -113,9 +113,12 @@ async fn measure(watched: &Watched, running: &[PublicKey]) -> [(&'static str, f6
     ]
 }
 
-fn resident_mib(pid: u32) -> f64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib: f64 = line.unwrap().trim_end_matches("kB").trim().parse().unwrap();
-    kib / 1024.0
+/// `None` once the process has ended.
+pub fn resident_mib(pid: u32) -> Option<f64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kib: f64 = line.trim_end_matches("kB").trim().parse().unwrap();
+    Some(kib / 1024.0)
 }

@@ -15,6 +15,8 @@ mod files;
 mod first_cluster;
 mod floors;
 mod front;
+#[cfg(feature = "postgres")]
+mod growth;
 mod hold_cost;
 mod key_sources;
 mod key_tools;
