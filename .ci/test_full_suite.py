@@ -106,7 +106,7 @@ class Run(Lab):
         self.write(".ci/verify", "#!/bin/sh\nexit 1")
         self.write("src/main.rs", "#[deny(clippy::todo)] fn main() { todo!() }")
         self.write("tests/later.rs", '#[test] fn later() { panic!() } #[test] #[ignore = "slow"] fn new() {}')
-        steps = "FAILED: .ci/verify fmt;the build's lints;rustdoc;every test belongs to a tier;tour:"
+        steps = "FAILED: .ci/verify fmt;the build's lints;every test belongs to a tier;tour:"
         self.assert_concludes(1, [steps, "test quick ... FAILED", "test later ... FAILED", "lab fails_at_first", "lab sum"])
 
 

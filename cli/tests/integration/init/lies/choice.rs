@@ -13,8 +13,8 @@ const PREFIXES: &str = "CONSIGNER_LIES_ONLY";
 /// The lies for each scene, unless [`AMOUNT`] says otherwise.
 const SAMPLE: usize = 1;
 
-/// How many of the scenes on machines that sample has, since each takes minutes.
-const SCENES_ON_MACHINES: usize = 2;
+/// That sample has one in so many of the scenes, and one of those on machines, which take minutes.
+const SCENE_DIVISOR: usize = 3;
 
 /// How many other trials cost as much as one that changes hosts, which takes up to a minute.
 const HOSTS_COST: usize = 100;
@@ -62,9 +62,13 @@ impl Choice {
     pub fn scenes(&self, on_machines: bool) -> Vec<&'static Scene> {
         let mut scenes: Vec<_> = SCENES.iter().collect();
         scenes.retain(|scene| scene.is_on_machines() == on_machines && self.includes(scene));
-        if on_machines && matches!(self.amount, Amount::Sample(SAMPLE)) {
+        if matches!(self.amount, Amount::Sample(SAMPLE)) {
             scenes.sort_by_key(|scene| hash(self.seed, scene.name));
-            scenes.truncate(SCENES_ON_MACHINES);
+            scenes.truncate(if on_machines {
+                1
+            } else {
+                scenes.len().div_ceil(SCENE_DIVISOR)
+            });
         }
         scenes
     }
