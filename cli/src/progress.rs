@@ -35,7 +35,9 @@ impl Screen {
 
     /// Replaces the line of progress. An empty `text` removes it.
     fn draw(&mut self, text: &str) {
-        if std::mem::replace(&mut self.has_progress, !text.is_empty()) || self.has_progress {
+        let had_progress = self.has_progress;
+        self.has_progress = !text.is_empty();
+        if had_progress || self.has_progress {
             // Returns to the start of the line, and erases the rest of the old text.
             let _closed_by_the_reader = write!(std::io::stderr(), "\r{text}\u{1b}[K");
         }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How often to ask the cluster while it settles. Nodes do not announce that they are ready.
+/// How often to ask the cluster while it settles.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a survey waits for a running node to serve. An interrupted run may have just restarted it.
@@ -59,6 +59,7 @@ pub async fn survey(
         let deadline = Instant::now() + settle_time;
         facts.cluster = Cluster::ask(&tools.client).await;
         while !is_settled(goal, &facts) && Instant::now() < deadline {
+            // Nodes do not announce that they are ready.
             sleep(POLL_INTERVAL).await;
             facts.cluster = Cluster::ask(&tools.client).await;
         }

@@ -35,6 +35,7 @@ impl Actor<'_> {
             {
                 break (silent, cluster);
             }
+            // Nodes do not announce that they have started.
             sleep(POLL_INTERVAL).await;
         };
 

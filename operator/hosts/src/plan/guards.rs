@@ -152,9 +152,12 @@ impl Planner<'_> {
         Err(Refusal::ForeignClient(service.clone()))
     }
 
+    fn gets_package(&self, service: &Service, found: &ServiceFacts) -> bool {
+        matches!(service, Service::Node(_) | Service::Sidecar(_)) && self.needs_package(found)
+    }
+
     fn check_package(&self, service: &Service, found: &ServiceFacts) -> Result<(), Refusal> {
-        let gets_package =
-            matches!(service, Service::Node(_) | Service::Sidecar(_)) && self.needs_package(found);
+        let gets_package = self.gets_package(service, found);
         let Some(content) = self.options.package_content().filter(|_| gets_package) else {
             return Ok(());
         };
@@ -182,8 +185,7 @@ impl Planner<'_> {
     }
 
     fn check_program(&self, service: &Service, found: &ServiceFacts) -> Result<(), Refusal> {
-        let is_upgraded =
-            matches!(service, Service::Node(_) | Service::Sidecar(_)) && self.needs_package(found);
+        let is_upgraded = self.gets_package(service, found);
         match &found.program {
             Some(program) if is_upgraded && program.starts_with("/usr/local/") => {
                 Err(Refusal::HiddenProgram {

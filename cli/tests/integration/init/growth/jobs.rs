@@ -249,7 +249,8 @@ impl<'a> Bench<'a> {
     fn jobs_of_both_kinds(&mut self) {
         self.cluster.until_ready();
         self.meter.learn_idle_use();
-        let (one, epoch) = (self.keys[0], self.cluster.epoch());
+        let one = self.keys[0];
+        let epoch = self.cluster.epoch();
         self.site()
             .write("history.json", &self.history(epoch - 2 * EPOCHS));
         let beacon = Beacon {
@@ -345,7 +346,8 @@ impl<'a> Bench<'a> {
             (format!("one, {CALLS} times"), CALLS, 1),
             ("a tenth".to_owned(), 1, count / 10),
         ] {
-            let (mut imports, mut deletions) = (Vec::new(), Vec::new());
+            let mut imports = Vec::new();
+            let mut deletions = Vec::new();
             for _ in 0..calls {
                 let secrets: Vec<_> = numbers.by_ref().take(size).map(interop_secret).collect();
                 let keystores: Vec<_> = secrets.iter().map(keystore).collect();

@@ -32,7 +32,8 @@ impl Meter {
     )]
     pub fn learn_idle_use(&mut self) {
         let second = |_| {
-            let (before, began) = (cpu_seconds(), Instant::now());
+            let before = cpu_seconds();
+            let began = Instant::now();
             std::thread::sleep(Duration::from_secs(1));
             (cpu_seconds() - before) / began.elapsed().as_secs_f64()
         };
@@ -50,7 +51,8 @@ impl Meter {
             peak_mib
         });
 
-        let (before, began) = (cpu_seconds(), Instant::now());
+        let before = cpu_seconds();
+        let began = Instant::now();
         let result = job();
         let cpu_s = cpu_seconds() - before - self.idle_cores * began.elapsed().as_secs_f64();
         drop(running);

@@ -209,7 +209,8 @@ fn a_package_is_compared_with_each_machine() {
     );
 
     let other = &mut world.host("host2").found;
-    (other.has_newer_package, other.architecture) = (false, "arm64".to_owned());
+    other.has_newer_package = false;
+    other.architecture = "arm64".to_owned();
     assert_matches!(
         world.plan(&directory, &with_package("0.6.0")),
         Err(Refusal::OtherArchitecture { .. })
