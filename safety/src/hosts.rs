@@ -493,7 +493,8 @@ mod tests {
             splits: [].into(),
             paths: [(1..=5).collect(), reached.iter().copied().collect()].into(),
         };
-        let (all, without_2) = ([1, 2, 3, 4, 5], [1, 3, 4, 5]);
+        let all = [1, 2, 3, 4, 5];
+        let without_2 = [1, 3, 4, 5];
         let last = Err(Shortfall::Paths { node: 1 });
 
         assert_eq!(five(&[1], &all).may_stop(&[1]), last);

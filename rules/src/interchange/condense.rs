@@ -199,7 +199,8 @@ mod tests {
         fn condensing_keeps_the_maxima_and_the_findings(first in records(), second in records(), newest in 0..4_usize) {
             let mut condensed = first.clone();
             condensed.condense(KEY, newest);
-            let (whole, short) = (report(KEY, &first), report(KEY, &condensed));
+            let whole = report(KEY, &first);
+            let short = report(KEY, &condensed);
             prop_assert_eq!(short.two_signers, whole.two_signers);
             prop_assert!(whole.warnings.iter().all(|warning| short.warnings.contains(warning)));
             prop_assert_eq!(condensed.count() + condensed.omitted.records, first.count());
