@@ -1,11 +1,8 @@
 //! What commands print: results on stdout, errors on stderr.
 
-pub use consigner_base::output::{shell_path, shell_word, table};
+pub use consigner_base::output::{STDERR_PREFIX, shell_path, shell_word, table};
 
 use crate::progress;
-
-/// What every line on stderr begins with.
-pub const STDERR_PREFIX: &str = "consigner: ";
 
 /// Prints one line of a command's result.
 pub fn line(text: &str) {

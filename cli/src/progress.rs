@@ -1,7 +1,7 @@
 //! One line that shows the progress of a long command: rewritten on a terminal, repeated every few
 //! seconds in a log.
 
-use crate::output::STDERR_PREFIX;
+use consigner_base::output::STDERR_PREFIX;
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -6,6 +6,9 @@
 use std::io::Write as _;
 use std::path::Path;
 
+/// What every line on stderr begins with.
+pub const STDERR_PREFIX: &str = "consigner: ";
+
 /// Prints one line of command output.
 pub fn line(text: &str) {
     let mut stdout = std::io::stdout().lock();
