@@ -34,7 +34,7 @@ impl Database {
     }
 }
 
-/// Passes a cluster's events and the selected validators' other rows to `visit`, in log order, and returns its gaps.
+/// Passes the rows that concern the selected validators to `visit`, in log order, and returns the cluster's gaps.
 pub(super) async fn read_rows(
     archive: &mut Archive,
     cluster: &ArchivedCluster,

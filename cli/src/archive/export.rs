@@ -185,7 +185,11 @@ async fn export_database(
 
     export.exporter.end_rows()?;
     let only_cluster = clusters.first().filter(|_| args.source.lineage.is_some());
-    for history in archive.maxima(only_cluster).await? {
+    let maxima = match selection {
+        KeySelection::All => archive.maxima(only_cluster).await?,
+        KeySelection::These(keys) => archive.maxima_of(only_cluster, keys).await?,
+    };
+    for history in maxima {
         export.exporter.cover(&history)?;
     }
 

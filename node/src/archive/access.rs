@@ -296,7 +296,10 @@ impl ArchiveAccess for DatabaseArchive {
             {
                 check_network(&clusters, genesis_root).map_err(archive_unavailable)?;
             }
-            archive.maxima_of(keys).await.map_err(archive_unavailable)
+            archive
+                .maxima_of(None, keys)
+                .await
+                .map_err(archive_unavailable)
         })
     }
 

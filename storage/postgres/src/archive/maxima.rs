@@ -49,26 +49,29 @@ const OF_CLUSTER: Queries = Queries {
     baselines: BASELINES,
 };
 
-/// `$1`: public keys. Reads only the newest rows, through the indexes: a cluster never signs below
-/// what it has signed, so a few rows hold the maxima, even of several clusters and years of
+/// `$1` as above, and `$2`: public keys. Reads only the newest rows, through the indexes: a cluster never
+/// signs below what it has signed, so a few rows hold the maxima, even of several clusters and years of
 /// history.
 const OF_KEYS: Queries = Queries {
     blocks: "SELECT v.public_key, b.slot, b.signing_root FROM consigner.validators v CROSS JOIN LATERAL (
-        SELECT slot, signing_root FROM consigner.signed_blocks WHERE validator = v.id ORDER BY slot DESC LIMIT 16) b
-        WHERE v.public_key = ANY ($1)",
+            SELECT slot, signing_root FROM consigner.signed_blocks
+            WHERE validator = v.id AND cluster = coalesce($1, cluster) ORDER BY slot DESC LIMIT 16) b
+        WHERE v.public_key = ANY ($2)",
     attestations: "SELECT v.public_key, a.source_epoch, a.target_epoch, a.source_epoch, a.signing_root
         FROM consigner.validators v CROSS JOIN LATERAL (
             SELECT source_epoch, target_epoch, signing_root FROM consigner.signed_attestations
-            WHERE validator = v.id ORDER BY target_epoch DESC LIMIT 16) a
-        WHERE v.public_key = ANY ($1)",
+            WHERE validator = v.id AND cluster = coalesce($1, cluster) ORDER BY target_epoch DESC LIMIT 16) a
+        WHERE v.public_key = ANY ($2)",
     events: "SELECT e.content FROM consigner.key_events e JOIN consigner.validators v ON v.id = e.validator
-            WHERE v.public_key = ANY ($1) AND e.kind IN ('history_merged', 'key_added')
-        UNION ALL SELECT content FROM consigner.cluster_events WHERE kind = 'resumed'",
+            WHERE v.public_key = ANY ($2) AND e.cluster = coalesce($1, e.cluster)
+                AND e.kind IN ('history_merged', 'key_added')
+        UNION ALL SELECT content FROM consigner.cluster_events
+            WHERE cluster = coalesce($1, cluster) AND kind = 'resumed'",
     baselines: "SELECT b.content FROM consigner.baselines b JOIN consigner.validators v ON v.id = b.validator
-        WHERE v.public_key = ANY ($1)",
+        WHERE v.public_key = ANY ($2) AND b.cluster = coalesce($1, b.cluster)",
 };
 
-/// Four queries with one parameter. Every set of them returns the same columns.
+/// Four queries with the same parameters. Every set of them returns the same columns.
 struct Queries {
     blocks: &'static str,
     attestations: &'static str,
@@ -86,33 +89,37 @@ impl Archive {
         cluster: Option<&ArchivedCluster>,
     ) -> Result<Vec<HistoryImport>, ArchiveError> {
         let cluster = cluster.map(|cluster| cluster.id);
-        self.query_maxima(&OF_CLUSTER, (&cluster, Type::INT4)).await
+        self.query_maxima(&OF_CLUSTER, &[(&cluster, Type::INT4)])
+            .await
     }
 
-    /// The signed maxima of these validators in all clusters. Reads only a few rows of each, so it
-    /// is fast.
+    /// Like [`Self::maxima`], but only for these validators. Reads only a few rows of each, so it is fast.
     pub async fn maxima_of(
         &mut self,
+        cluster: Option<&ArchivedCluster>,
         keys: &[PublicKey],
     ) -> Result<Vec<HistoryImport>, ArchiveError> {
+        let cluster = cluster.map(|cluster| cluster.id);
         let keys: Vec<&[u8]> = keys.iter().map(|key| key.0.as_slice()).collect();
-        self.query_maxima(&OF_KEYS, (&keys, Type::BYTEA_ARRAY))
-            .await
+        self.query_maxima(
+            &OF_KEYS,
+            &[(&cluster, Type::INT4), (&keys, Type::BYTEA_ARRAY)],
+        )
+        .await
     }
 
     async fn query_maxima(
         &mut self,
         queries: &Queries,
-        selector: Parameter<'_>,
+        values: &[Parameter<'_>],
     ) -> Result<Vec<HistoryImport>, ArchiveError> {
         let transaction = self
             .begin_read("report each validator's highest signed slot and epochs")
             .await?;
-        let values = [selector];
 
         // A placeholder genesis validators root: only the reduced histories are returned.
         let mut interchange = Interchange::new(Root([0; 32]));
-        for row in transaction.query(queries.blocks, &values).await? {
+        for row in transaction.query(queries.blocks, values).await? {
             let block = SignedBlock {
                 slot: u64_column(&row, 1)?,
                 signing_root: Some(Root(fixed_bytes_column(&row, 2)?)),
@@ -123,13 +130,13 @@ impl Archive {
                 .push(block);
         }
 
-        for row in transaction.query(queries.attestations, &values).await? {
+        for row in transaction.query(queries.attestations, values).await? {
             add_attestation(&mut interchange, &row)?;
         }
 
         let mut keys = BTreeSet::new();
         let mut floors: Vec<Floor> = Vec::new();
-        for row in transaction.query(queries.events, &values).await? {
+        for row in transaction.query(queries.events, values).await? {
             let change: Change = decode_content(&row)?;
             if let Change::HistoryMerged(history) = &change {
                 add_history(&mut interchange, history);
@@ -140,7 +147,7 @@ impl Archive {
             }
         }
 
-        for row in transaction.query(queries.baselines, &values).await? {
+        for row in transaction.query(queries.baselines, values).await? {
             add_history(&mut interchange, &decode_content(&row)?);
         }
 

@@ -19,7 +19,7 @@ const GAPS: &str = "SELECT g.after_index, g.last_index, g.reason, g.written_by,
     FROM consigner.gaps g WHERE g.cluster = $1 ORDER BY g.last_index";
 
 /// Uses each table's index by validator.
-const OF_VALIDATORS: &str = "AND t.validator = ANY (ARRAY(SELECT k.id FROM consigner.validators k WHERE k.public_key = ANY ($5)))";
+const OF_VALIDATORS: &str = "t.validator = ANY (ARRAY(SELECT k.id FROM consigner.validators k WHERE k.public_key = ANY ($5)))";
 
 /// Entries whose rows are lost on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -51,8 +51,8 @@ impl Archive {
         self.rows_for(cluster, None, after, upto, max).await
     }
 
-    /// Like [`Self::rows_after`], but with the signatures and refusals of only these `validators`, if there is a
-    /// list. All events are returned, because they are few, and one event can concern every validator.
+    /// Like [`Self::rows_after`], but without the rows of other validators than `validators`, if there is a list.
+    /// Events that name no validator are returned, because they can concern all.
     pub async fn rows_for(
         &mut self,
         cluster: &ArchivedCluster,
@@ -164,10 +164,13 @@ async fn read_first_rows(
             table,
             Table::KeyEvents | Table::PolicyEvents | Table::ClusterEvents
         );
-        let (condition, values) = if validators.is_some() && !has_events {
-            (OF_VALIDATORS, &values[..])
-        } else {
-            ("", &values[..4])
+        let (condition, values) = match validators {
+            None => (String::new(), &values[..4]),
+            Some(_) if has_events => (
+                format!("AND (t.validator IS NULL OR {OF_VALIDATORS})"),
+                &values[..],
+            ),
+            Some(_) => (format!("AND {OF_VALIDATORS}"), &values[..]),
         };
         let sql = format!(
             "{} WHERE t.cluster = $1 AND t.log_index > $2 AND t.log_index <= $3 {condition} \

@@ -61,11 +61,9 @@ async fn rows_come_back_whole_and_in_order() {
         .find_map(|row| row.change.signed())
         .unwrap()
         .public_key;
-    let is_wanted = |row: &&ArchiveRow| match Projection::of(&row.change) {
-        Projection::Event(..) => true,
-        request @ (Projection::Signed(_) | Projection::Refused(_)) => {
-            request.public_key() == Some(&one)
-        }
+    let is_wanted = |row: &&ArchiveRow| {
+        let projection = Projection::of(&row.change);
+        projection.public_key().is_none_or(|named| *named == one)
     };
     let expected: Vec<_> = rows.iter().filter(is_wanted).cloned().collect();
     let found = archive

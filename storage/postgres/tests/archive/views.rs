@@ -103,17 +103,24 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
 
     let named: Vec<_> = all.iter().map(|history| history.public_key).collect();
     assert_eq!(
-        archive.maxima_of(&named).await.unwrap(),
+        archive.maxima_of(None, &named).await.unwrap(),
         all,
         "a few rows of each tell the same"
     );
+    for cluster in &clusters {
+        assert_eq!(
+            archive.maxima_of(Some(cluster), &named).await.unwrap(),
+            archive.maxima(Some(cluster)).await.unwrap(),
+            "also within one cluster"
+        );
+    }
     assert_eq!(
-        archive.maxima_of(&named[2..3]).await.unwrap(),
+        archive.maxima_of(None, &named[2..3]).await.unwrap(),
         all[2..3],
         "and nothing of the others"
     );
     assert_eq!(
-        archive.maxima_of(&[key(200)]).await.unwrap(),
+        archive.maxima_of(None, &[key(200)]).await.unwrap(),
         [],
         "nothing of a stranger, a floor neither"
     );
