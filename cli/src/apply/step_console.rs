@@ -2,7 +2,7 @@
 //! It all goes to standard error, because standard output is kept for the plan and the result.
 
 use super::RepairFlags;
-use crate::cluster::{init, join_token, members, notices, resume, status};
+use crate::cluster::{init, members, notices, resume, status};
 use crate::console::{Results, Terminal};
 use crate::keys::print_import_report;
 use crate::output;
@@ -42,7 +42,6 @@ impl StepConsole for StepTerminal {
 
     fn show(&self, result: StepResult<'_>) {
         let text = match result {
-            StepResult::TokenSaved(token, file) => join_token::describe_saved(token, file),
             StepResult::Formed(formed) => init::describe(formed),
             StepResult::MembersChanged(change, membership) => members::describe(change, membership),
             StepResult::Status(status) => status::render_for_stderr(status),

@@ -21,6 +21,13 @@ const NAMED_MAX: usize = 10;
 pub(crate) const NO_KEYSTORES: &str = "A repair can use your keystores instead, as it must while the hosts \
     have Consigner 0.5.0: add --from DIR --password-file FILE";
 
+pub(crate) fn describe_closed_keystores(error: &Error) -> String {
+    format!(
+        "the keystores for the repair do not open: {error}. Correct --from or --password-file, or leave both out \
+         to use the hosts' shares"
+    )
+}
+
 const TOO_FEW_HOSTS: &str =
     "too few hosts answer to rule out another administrator's run. Make SSH work for most of them";
 
@@ -113,10 +120,7 @@ pub(super) fn describe_refusal(refusal: &Refusal, goal: &Goal) -> String {
             "the package would take {} back: {from} -> {to}. Give a newer package, or add --allow-downgrades",
             goal.targets[service].host
         ),
-        Refusal::KeystoresDoNotOpen(error) => format!(
-            "the keystores for the repair do not open: {error}. Correct --from or --password-file, or leave both out \
-             to use the hosts' shares"
-        ),
+        Refusal::KeystoresDoNotOpen(error) => describe_closed_keystores(error),
         Refusal::ProtectionUnchosen => format!(
             "On a public network, the new version needs beacon nodes, so that a silent key starts only \
              once no other signer was seen with it. Run `consigner init update --dir {dir} --beacon-url \

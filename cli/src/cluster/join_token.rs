@@ -103,7 +103,7 @@ async fn create(args: &JoinTokenArgs, client: &CheckedClient, node: u64) -> Comm
     Ok(Exit::Done)
 }
 
-pub(crate) fn describe_saved(token: &NewJoinToken, file: &Path) -> String {
+fn describe_saved(token: &NewJoinToken, file: &Path) -> String {
     format!(
         "join token {} for node {} is in {}; it expires {}",
         token.id,

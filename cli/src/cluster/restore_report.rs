@@ -84,12 +84,8 @@ pub(crate) fn describe(report: &RestoreReport) -> String {
     lines.push(format!("all sources together: {}", describe_maxima(maxima)));
     if let Some(shared) = report.shared_keys {
         lines.push(format!(
-                "{shared} threshold keys have their histories back, but no shares: they sign only \
-                 after all nodes have joined and you have run `consigner keys repair \
-                 --old-holders-stopped`. Their holders know nothing of --deleted, --interchange and the \
-                 floor, so before that, run `consigner keys delete`, `history import` and `cluster resume`; \
-                 `consigner restore` does all this"
-            ));
+            "{shared} threshold keys have their histories back, but no shares yet"
+        ));
     }
     let keys = keys.saturating_sub(report.shared_keys.map_or(0, NonZeroU64::get));
     lines.push(if report.sources.iter().any(|source| source.base) {
@@ -208,6 +204,14 @@ pub(super) fn next_steps(report: &RestoreReport) -> Vec<String> {
              per node"
             .to_owned(),
     );
+    if report.shared_keys.is_some() {
+        steps.push(
+            "once all nodes have joined, run `consigner keys delete`, `history import` and `cluster resume`, \
+             because the holders know nothing of --deleted, --interchange and the floor. Then give the \
+             threshold keys their shares: consigner keys repair --old-holders-stopped"
+                .to_owned(),
+        );
+    }
     steps
 }
 

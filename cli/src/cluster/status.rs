@@ -175,14 +175,17 @@ fn describe_hosts(status: &Status) -> String {
     overview::join_escaped(&[format!("hosts: {}", hosts.join(", "))])
 }
 
-/// The status as the step of another command shows it.
+/// The status as the step of another command shows it. The verdict is enough, if the node gives one.
 pub(crate) fn render_for_stderr(status: &Status) -> String {
     let layout = if std::io::stderr().is_terminal() {
         Layout::Compact
     } else {
         Layout::Wide
     };
-    render_once(status, layout, time::now_secs().cast_signed())
+    match &status.overview {
+        Some(overview) => layout.fit("", overview::render_verdict(overview)),
+        None => render_once(status, layout, time::now_secs().cast_signed()),
+    }
 }
 
 fn render_once(status: &Status, layout: Layout, now: i64) -> String {

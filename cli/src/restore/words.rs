@@ -1,6 +1,6 @@
 //! Words the problems and warnings of `consigner restore`, each with its way out.
 
-use crate::apply::words::{NO_KEYSTORES, describe_remark};
+use crate::apply::words::{NO_KEYSTORES, describe_closed_keystores, describe_remark};
 use crate::output::shell_path;
 use consigner_base::error::Error;
 use consigner_directory::restore_record::RECORD_FILE;
@@ -104,6 +104,7 @@ pub(super) fn describe_problem(problem: &Problem, job: &Job) -> String {
             "{error}. {NO_KEYSTORES}. Or leave out a faulty host with --ignore-disk, and a key that does \
              not belong here with --deleted"
         ),
+        Problem::KeystoresDoNotOpen(error) => describe_closed_keystores(error),
         Problem::DeletedAtOldHolders(keys) => {
             let lines = keys
                 .iter()

@@ -25,9 +25,8 @@ use consigner_operator_cluster::resume::{ResumeRequest, Resumption, resume};
 use consigner_operator_keys::gather::Gathered;
 use consigner_operator_keys::import::{ImportReport, ImportRequest};
 use consigner_safety::threshold::view::KeyView;
-use consigner_wire::{MembershipChange, NewJoinToken, NewMember, ReplaceMember};
+use consigner_wire::{MembershipChange, NewMember, ReplaceMember};
 use std::cell::RefCell;
-use std::path::Path;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -84,7 +83,6 @@ pub trait StepConsole: consigner_operator_keys::Console {
 
 #[derive(Clone, Copy)]
 pub enum StepResult<'a> {
-    TokenSaved(&'a NewJoinToken, &'a Path),
     Formed(&'a Formed),
     MembersChanged(&'a Change, &'a MembershipChange),
     Repaired(&'a ImportReport),
@@ -148,7 +146,6 @@ impl Tools {
         let content = Zeroizing::new([token.token.0.as_bytes(), b"\n"].concat());
         durable::replace(&file, &content, SECRET)
             .with_context(|| batch::write_error_context(&file))?;
-        self.console.show(StepResult::TokenSaved(&token, &file));
         Ok(content)
     }
 

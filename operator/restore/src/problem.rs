@@ -71,6 +71,7 @@ pub enum Problem {
     NoSource,
     /// The operator has given no keystores, and for this reason the hosts' shares do not make the keys.
     KeysNotGathered(Error),
+    KeystoresDoNotOpen(Error),
     /// The sources list these keys, but the keyholders on these hosts have deleted them.
     DeletedAtOldHolders(BTreeMap<PublicKey, Vec<String>>),
     /// The old keyholders have these keys, but the restore does not, and the operator has not named them as deleted.

@@ -14,7 +14,7 @@ use crate::site::{FirstNodeReport, Site};
 use crate::step::{Action, Step};
 use crate::survey::survey;
 use consigner_base::bail;
-use consigner_base::error::{Context as _, Error};
+use consigner_base::error::Error;
 use consigner_directory::restore_record::{
     FINISHED, Record, RememberedFlags, STARTED, Stage, write_file,
 };
@@ -191,11 +191,10 @@ impl<'a, S: Site> Run<'a, S> {
             }
 
             if approved.is_none() && !job.goes_back {
-                let opened = tools
+                tools
                     .try_keystores()
                     .await
-                    .context("the keystores do not open");
-                opened.map_err(|error| self.refusal(vec![error.into()]))?;
+                    .map_err(|error| self.refusal(vec![Problem::KeystoresDoNotOpen(error)]))?;
             }
             let is_approved = approved.is_some_and(|approval| approval.covers(&plan));
             if !is_approved && !operator.approves(&plan).await {

@@ -8,7 +8,17 @@ consigner init --to cluster --network hoodi --threshold --host 10.0.0.1,10.0.0.2
     --client validator=10.0.0.8 --fee-recipient any --no-doppelganger-protection
 apply
 consigner keys import --dir cluster --from validator_keys --password-file password.txt
-rm -r validator_keys
+
+# A wrong password stops a job before its first step.
+echo 'another password' >wrong.txt
+mv validator_keys keystores
+ends 1 "Correct --from or --password-file" apply --fresh-shares --from keystores --password-file wrong.txt
+grep -F 'Nothing was changed' said
+consigner init restore --dir cluster --to mistyped
+ends 1 "Correct --from or --password-file" consigner restore --dir mistyped --yes --replace-running-cluster \
+    --from keystores --password-file wrong.txt
+grep -F 'Nothing was changed' said
+rm -r keystores mistyped
 
 # The repair is killed between its stop and the new shares, so only its batch has the key. A kill that comes too late is
 # tried again.
