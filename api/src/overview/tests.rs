@@ -1,5 +1,6 @@
 use super::*;
 use consigner_status::activity::{Activity, Elected, MINUTE_MS};
+use consigner_wire::client_paths::ClientPaths;
 use consigner_wire::{Counts, Level, MemberStatus, Section, Validators};
 use serde_json::json;
 
@@ -307,4 +308,40 @@ fn only_the_first_seconds_of_a_restored_node_are_no_emergency() {
     ] {
         assert_eq!(outage, "critical: Not signing: no node is ready");
     }
+}
+
+#[test]
+fn the_sidecars_card_names_those_that_miss_a_node() {
+    let paths = |name: &str, reached: &[u64]| ClientPaths {
+        name: name.to_owned(),
+        reached: reached.iter().copied().collect(),
+        missed: (1..=3).filter(|id| !reached.contains(id)).collect(),
+    };
+
+    assert_eq!(sections::sidecars(&[]).level, Level::Notice);
+    assert_eq!(
+        sections::sidecars(&[paths("a", &[1, 2, 3])]).level,
+        Level::Ok
+    );
+
+    let card = sections::sidecars(&[paths("a", &[1, 2, 3]), paths("b", &[2])]);
+    assert_eq!(card.level, Level::Warning);
+    assert_eq!(card.summary, "1 of 2 misses a node");
+    assert_eq!(card.details[1], "b reaches node 2, but not node 1, node 3");
+}
+
+#[test]
+fn the_backup_card_goes_by_the_newest_backup_of_any_node() {
+    let level = |hours_ago: [Option<u64>; 2]| {
+        let mut nodes = vec![member(1, None), member(2, None)];
+        for (node, hours) in nodes.iter_mut().zip(hours_ago) {
+            node.status.as_mut().unwrap().description.last_backup_ms =
+                hours.map(|hours| NOW_MS - hours * 60 * MINUTE_MS);
+        }
+        sections::backup(&ClusterStatus { node: 1, nodes }, NOW_MS).level
+    };
+
+    assert_eq!(level([None, None]), Level::Notice);
+    assert_eq!(level([Some(27), None]), Level::Notice);
+    assert_eq!(level([Some(27), Some(25)]), Level::Ok);
 }

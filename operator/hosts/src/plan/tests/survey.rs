@@ -6,11 +6,12 @@ use crate::facts::{ServiceFacts, State};
 use crate::findings::{NoLeader, Refusal, Remark, RestartObstacle, Shortfall};
 use crate::options::{Options, Scope};
 use crate::package::Package;
+use crate::plan::{Action, Plan};
 use consigner_base::error::Error;
-use consigner_directory::checksum;
 use consigner_directory::goal::{
-    File, FileKind, NODE_SETTINGS, PROFILE, STARTED_FOR, Service, Target,
+    BALANCER_SETTINGS, File, FileKind, NODE_SETTINGS, PROFILE, STARTED_FOR, Service, Target,
 };
+use consigner_directory::{checksum, revisions};
 use std::assert_matches;
 
 fn sidecar() -> Service {
@@ -165,6 +166,48 @@ fn a_sidecar_that_cannot_be_tried_gets_a_shorter_profile_only_by_the_nodes_word(
     assert!(is_copied(&world));
     world.is_unseen = true;
     assert!(!is_copied(&world));
+}
+
+#[test]
+fn haproxy_gets_a_shorter_list_only_by_the_nodes_word() {
+    let (mut world, mut directory) = installed(3, false);
+    directory.remove(2);
+    let file = File {
+        content: b"two nodes".to_vec().into(),
+        kind: FileKind::Reloaded,
+    };
+    let target = Target {
+        host: "balancer".to_owned(),
+        files: [(BALANCER_SETTINGS.to_owned(), file)].into(),
+        is_optional: false,
+    };
+    directory.goal.targets.insert(Service::Balancer, target);
+    let revision = format!("{0} 1 {0}", directory.goal.cluster);
+    world.host("balancer").found = ServiceFacts {
+        state: State::Running,
+        checksums: [(BALANCER_SETTINGS.to_owned(), checksum("three nodes"))].into(),
+        texts: [(Service::Balancer.own_file(revisions::FILE), revision.into())].into(),
+        ..ServiceFacts::default()
+    };
+    // The revision only names the cluster, and is none of the directory's.
+    let options = Options {
+        overwrite: true,
+        ..Options::default()
+    };
+    let is_configured = |plan: &Plan| {
+        let mut actions = plan.steps.iter().map(|step| &step.action);
+        actions.any(|action| matches!(action, Action::ConfigureBalancer { .. }))
+    };
+
+    assert!(is_configured(&world.plan(&directory, &options).unwrap()));
+
+    world.is_unseen = true;
+    let plan = world.plan(&directory, &options).unwrap();
+    assert!(!is_configured(&plan));
+    assert!(
+        plan.left
+            .contains(&Remark::KeepsItsNodes(Service::Balancer))
+    );
 }
 
 #[test]
