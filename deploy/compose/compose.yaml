@@ -13,7 +13,7 @@ x-confined: &confined
 
 x-consigner: &consigner
   <<: *confined
-  image: consigner:0.5.0
+  image: consigner:0.6.0
 
 x-prepared: &prepared
   prepare: {condition: service_completed_successfully}

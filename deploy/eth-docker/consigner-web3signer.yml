@@ -11,7 +11,7 @@
 # Before you take it out again, run `./ethd keys delete all`, or the keys stay in its volume.
 
 x-consigner: &consigner
-  image: consigner:0.5.0
+  image: consigner:0.6.0
   pull_policy: never
   read_only: true
   cap_drop: [ALL]

@@ -2,8 +2,8 @@ apiVersion: v2
 name: consigner
 description: A highly available remote signer for Ethereum validators
 type: application
-version: 0.5.0
-appVersion: "0.5.0"
+version: 0.6.0
+appVersion: "0.6.0"
 kubeVersion: ">=1.27.0-0"
 keywords: [ethereum, validator, signer, web3signer]
 annotations:
