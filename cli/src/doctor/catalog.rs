@@ -67,14 +67,14 @@ checks! {
     CONFIG_VALID: "config.valid", Files, "The configuration would start a node",
         "The configuration has problems";
     GENERATION: "keys.generation", Keys, "Keys generated with secure randomness",
-        "Keys come from a source for tests";
+        "Keys come from a source that is meant for tests";
     ROTATION: "keys.rotation", Keys, "Rotation of master and data keys",
         "A master or data key is old or unusable";
-    SEALER: "keys.sealer", Keys, "Keys in a vault",
+    SEALER: "keys.sealer", Keys, "The master key is in a vault",
         "The master key is not in a vault";
     AT_REST: "keys.at-rest", Keys, "Encryption at rest",
-        "The master key lies with the data";
-    CREDENTIALS: "keys.credentials", Keys, "Roles or environment instead of literals",
+        "The master key is stored with the data";
+    CREDENTIALS: "keys.credentials", Keys, "Credentials come from roles or the environment",
         "Credentials are stored in files";
     DEVELOPMENT_KEYS: "keys.development", Keys, "No development keys",
         "Development keys are in use";
@@ -92,10 +92,10 @@ checks! {
         "A listener answers plain HTTP";
     KEY_SERVICES: "tls.key-services", Transit, "TLS to vaults and key services",
         "A key service is reached without TLS";
-    TLS_FILES: "tls.files", Transit, "Certificates, keys and lists can be used",
-        "A certificate, key or list is faulty";
+    TLS_FILES: "tls.files", Transit, "Certificates, keys and revocation lists are usable",
+        "A certificate, key or revocation list is faulty";
     LIFETIMES: "tls.lifetimes", Transit, "Certificate lifetimes",
-        "A certificate or list expires too soon or too late";
+        "A certificate or revocation list expires too soon or too late";
     NAMES: "tls.names", Transit, "Certificates name the node",
         "A certificate does not name its node";
     SEPARATE_CAS: "tls.separate-cas", Transit, "Separate CAs for clients, admins, peers",
@@ -124,10 +124,10 @@ checks! {
         "The key manager is not fully protected";
     LIMITS: "access.limits", Access, "Rate limits",
         "A rate limit is missing";
-    AUDIT: "access.audit", Access, "Audit record",
-        "The audit record is off";
-    AUDIT_VERIFIED: "access.audit-verified", Access, "The audit record is verified",
-        "The audit record is not fully verified", "The audit record is damaged";
+    AUDIT: "access.audit", Access, "Audit log",
+        "The audit log is off";
+    AUDIT_VERIFIED: "access.audit-verified", Access, "The audit log is verified",
+        "The audit log is not fully verified", "The audit log is damaged";
     CONFIG_FILE: "files.config", Files, "Permissions of the configuration",
         "The configuration is unreadable, or open to others";
     SECRET_FILES: "files.secrets", Files, "Permissions of keys, tokens, passwords",
@@ -160,13 +160,13 @@ checks! {
         "A node is not ready";
     OPENING: "cluster.sealers", Cluster, "Every node would open its keys after a restart",
         "A node cannot open its keys, now or after a restart";
-    MASTER_KEY: "cluster.master-key", Cluster, "Equal master key",
+    MASTER_KEY: "cluster.master-key", Cluster, "The same master key on all nodes",
         "The master keys differ";
-    VERSIONS: "cluster.versions", Cluster, "Equal versions",
+    VERSIONS: "cluster.versions", Cluster, "The same version on all nodes",
         "The versions differ";
-    STATE: "cluster.state", Cluster, "Equal state",
+    STATE: "cluster.state", Cluster, "The same state on all nodes",
         "The nodes' states differ";
-    LEASE: "cluster.lease", Cluster, "Equal raft.lease",
+    LEASE: "cluster.lease", Cluster, "The same raft.lease on all nodes",
         "The nodes differ in raft.lease";
     CLOCKS: "cluster.clocks", Cluster, "Clocks of the nodes",
         "The clocks disagree";
@@ -176,7 +176,7 @@ checks! {
         "A beacon node cannot be used, or held keys need the operator";
     ARCHIVE_KEPT: "archive.kept", Cluster, "Records of signatures are kept",
         "Records of signatures get deleted";
-    ARCHIVE_EQUAL: "archive.equal", Cluster, "Equal archive on all nodes",
+    ARCHIVE_EQUAL: "archive.equal", Cluster, "The same archive on all nodes",
         "The nodes have different archives";
     ARCHIVE_LAG: "archive.lag", Cluster, "The archive keeps up",
         "The archive is behind or incomplete";
