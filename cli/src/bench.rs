@@ -16,9 +16,9 @@ use tokio::runtime::Builder;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct BenchArgs {
-    /// Directory of a running `consigner dev` [default: ./consigner-dev]. If none runs in the
-    /// default directory, or in that of a comparison, a temporary cluster from `consigner init` is
-    /// measured
+    /// Directory of a running `consigner dev` [default: ./consigner-dev]. If no cluster runs there,
+    /// and you have left this flag out or asked for a comparison, a temporary cluster from `consigner
+    /// init` is measured
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Validators that take part [default: all that the cluster holds; 10000 in a temporary cluster]
@@ -42,8 +42,8 @@ pub struct BenchArgs {
     /// only one column [default in a comparison: 128]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=SignBatch::KEYS_MAX as i64))]
     batch: Option<u16>,
-    /// Concurrent requests per node. In a temporary cluster from `consigner init`, the leader gets
-    /// those of all nodes
+    /// Concurrent requests per node. In a temporary cluster from `consigner init`, all requests go to
+    /// the leader, which then gets N times the number of nodes
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1000))]
     connections: u16,
     /// Afterwards, kill the leader N times and measure the gap until the next signature [default:

@@ -50,7 +50,7 @@ enum ConfigCommand {
     /// Write the configuration of a first node from Web3Signer's, and list what has no counterpart
     #[command(name = "from-web3signer")]
     FromWeb3signer(from_web3signer::FromArgs),
-    /// Copy keys.threshold.exits from the configuration on standard input into this host's
+    /// Copy the setting keys.threshold.exits from a configuration on standard input into this host's configuration file
     TakeExits(take_exits::TakeExitsArgs),
     /// For `consigner apply`: print the key on standard input, sealed with this host's TPM
     #[command(

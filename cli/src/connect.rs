@@ -46,12 +46,13 @@ pub struct ConnectArgs {
     /// Directory of `consigner dev`, instead of the five options above
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
     dir: Option<PathBuf>,
-    /// Time limit of a block or vote from its arrival, and of other requests from their first try;
-    /// keep it below the client's timeout (Nimbus: 3 s). A payload has at least 6 s
+    /// Time limit of a request; keep it below the client's timeout (Nimbus: 3 s). For blocks,
+    /// attestations and other urgent duties it counts from their arrival, and for other requests from
+    /// their first try. An execution payload gets at least 6 s
     #[arg(long, value_name = "TIME", default_value = "2800ms", value_parser = parse_duration)]
     deadline: Duration,
-    /// How long to wait for a node that answers pings, before another is tried too; a ping may take a
-    /// quarter of it
+    /// How long to wait for a node's answer before another node is asked too. The wait ends earlier
+    /// if the node's answer to a ping is late by a quarter of this time
     #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = parse_duration)]
     try_timeout: Duration,
     /// Follow redirects to nodes that are not among the endpoints, if the CA issued their
@@ -65,7 +66,7 @@ pub struct ConnectArgs {
     /// Host names that clients may use besides localhost and loopback addresses
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     host_allowlist: Vec<String>,
-    /// Serve metrics at http://IP:PORT/metrics [default: as metrics.yaml beside --profile says]
+    /// Serve metrics at http://IP:PORT/metrics [default: the address in metrics.yaml, in the folder of --profile]
     #[arg(long, value_name = "IP:PORT", value_parser = parse_address)]
     metrics_listen: Option<SocketAddr>,
     /// Lowest severity that is logged: error, warn, info, debug, trace

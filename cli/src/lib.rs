@@ -90,7 +90,7 @@ pub enum Command {
     Init(Box<init::InitArgs>),
     /// Bring the hosts in line with the directory of `init`: install, change, replace and upgrade.
     Apply(Box<apply::ApplyArgs>),
-    /// Stop a lost cluster for good, and start that of `init restore` from backups and old disks.
+    /// Stop a lost cluster for good, and restore it from backups and old disks, as `init restore` has prepared.
     Restore(Box<restore::RestoreArgs>),
     /// Run one node.
     Run(run::RunArgs),

@@ -35,7 +35,7 @@ pub struct ApplyArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// The Debian package, for every machine that has none or another
+    /// The Debian package to install on each machine that lacks Consigner or has a different build
     #[arg(long, value_name = "FILE", num_args = 1..)]
     package: Vec<PathBuf>,
     /// Show the plan, and change nothing
@@ -49,17 +49,17 @@ pub struct ApplyArgs {
     json: bool,
     #[command(flatten)]
     login: LoginArgs,
-    /// How long a node may take to serve, before it gets its former settings again
+    /// How long to wait for a restarted node to serve; if it does not, its former settings are put back
     #[arg(long, value_name = "TIME", default_value = "2min", value_parser = durations::parse_seconds)]
     wait: Duration,
-    /// Do only a part of the work
+    /// Do only a part of the work: files, settings, joins or pools
     #[arg(long, value_name = "PART")]
     only: Option<Part>,
-    /// Machines of sidecars or of the balancer that you keep current yourself, comma-separated;
-    /// `localhost` for the backup timer
+    /// Skip these machines of sidecars or of the balancer, because you update them yourself;
+    /// comma-separated. Name `localhost` to skip the backup timer
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     skip: Vec<String>,
-    /// Restart every node in turn, even if nothing differs; one or two nodes then pause the signing
+    /// Restart every node in turn, even if nothing has changed. In a cluster of one or two nodes, this pauses signing
     #[arg(long)]
     restart: bool,
     #[command(flatten)]
@@ -71,32 +71,32 @@ pub struct ApplyArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Only when a refusal names them")]
 struct Waivers {
-    /// Restart a node although the others cannot sign meanwhile, or remove the last one that a client reaches
+    /// Restart a node even if the others cannot sign without it, or stop the last node that a client can reach
     #[arg(long)]
     allow_pause: bool,
-    /// Install the package although it is older than a machine's
+    /// Install the package even if a machine has a newer version
     #[arg(long, requires = "package")]
     allow_downgrades: bool,
-    /// Replace or remove a node although too few holders remain until the repair
+    /// For threshold keys: replace or remove a node even if too few holders remain to sign until the keys are repaired
     #[arg(long)]
     allow_too_few_holders: bool,
-    /// Form the cluster from a copy of a new directory; confirms that there has never been one
+    /// Form the cluster although --dir is a copy; confirms that no cluster was ever formed from any copy of it
     #[arg(long, conflicts_with = "only")]
     form: bool,
-    /// Use this copy although the hosts have seen a newer one, whose changes are undone
+    /// Apply this copy of the directory although a newer copy has been applied. This undoes the newer copy's changes
     #[arg(long)]
     overwrite: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Part {
-    /// Certificates and lists, which need no restart
+    /// Certificates and revocation lists, which need no restart
     Files,
-    /// Those, and the nodes' settings
+    /// The same as `files`, and the nodes' settings
     Settings,
-    /// The files, and the nodes of `init node`; the package goes only where there is none
+    /// The same as `files`, and adding the nodes of `init node`; upgrades no machine's package
     Joins,
-    /// The pools of `init pool`, in the policy; this logs in to no machine
+    /// Adding the pools of `init pool` to the policy; this logs in to no machine
     Pools,
 }
 

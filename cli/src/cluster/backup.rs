@@ -39,7 +39,8 @@ pub(super) struct BackupArgs {
     #[arg(long, value_name = "FILE|DIR", required = true)]
     to: Option<PathBuf>,
     /// After a fully checked backup into a directory, keep only this many of the automatically named
-    /// backups there. An older one stays if it is the last with some key or history
+    /// backups there. An older backup is kept too if it has a key or a history that the newer ones
+    /// lack
     #[arg(long, value_name = "COUNT")]
     keep: Option<NonZeroUsize>,
     /// File with the passphrase, 16 bytes or more, readable only by its owner (chmod 600)

@@ -34,8 +34,8 @@ struct NewNode {
 
 #[derive(Debug, Args)]
 struct NeededHolderArgs {
-    /// For threshold keys: go on although too few holders remain. Those keys sign nothing until
-    /// `keys repair` has run
+    /// For threshold keys: go on even if too few holders remain to sign. The affected keys sign
+    /// nothing until `keys repair` has run
     #[arg(long)]
     allow_too_few_holders: bool,
 }

@@ -35,8 +35,8 @@ pub(super) struct ResumeArgs {
     /// Trust the clock, even if most validators have records slightly ahead of it
     #[arg(long)]
     allow_future: bool,
-    /// Start the held keys without a beacon node's evidence; confirms that no other signer has them.
-    /// Blocked keys stay blocked
+    /// Let the keys that doppelganger protection holds sign now, without a beacon node's check;
+    /// confirms that no other signer has them. Blocked keys stay blocked
     #[arg(long)]
     no_other_signer: bool,
     /// Has no effect, because the command asks nothing

@@ -30,8 +30,9 @@ pub(super) struct StatusArgs {
     /// --json, print one line per refresh
     #[arg(long)]
     watch: bool,
-    /// First wait up to this long (90s, 10m) until every member is ready and any one holder may
-    /// stop, for example between the steps of a rolling restart
+    /// First wait up to this long (90s, 10m) until every member is ready and, with threshold keys,
+    /// the cluster could sign without any one of its holders. Use it between the steps of a rolling
+    /// restart
     #[arg(long, value_name = "TIME", value_parser = durations::parse_seconds, conflicts_with = "watch")]
     wait: Option<Duration>,
     /// Say only whether these hosts (or nodes, by name or id) may stop now, as for a reboot;
@@ -43,7 +44,7 @@ pub(super) struct StatusArgs {
         conflicts_with = "watch"
     )]
     may_stop: Vec<String>,
-    /// At a terminal, show every column and break no line, as in a pipe
+    /// Show all columns and do not wrap lines. This is the default when the output is not a terminal
     #[arg(long)]
     wide: bool,
 }

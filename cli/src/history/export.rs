@@ -44,7 +44,7 @@ pub(super) struct ExportArgs {
     complete: bool,
     #[command(flatten)]
     keys: KeysArgs,
-    /// Only the validators of this tag, those whose keys were deleted included
+    /// Only the validators of this tag, including those whose keys were deleted
     #[arg(long, value_name = "TAG", value_parser = parse_tag, conflicts_with_all = ["keys", "keys_file"])]
     tag: Option<String>,
 }

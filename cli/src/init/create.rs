@@ -35,8 +35,8 @@ pub(super) struct CreateArgs {
     /// hosts; four is the usual choice
     #[arg(long)]
     threshold: bool,
-    /// Names of the validator clients, comma-separated; each gets a certificate. With HOST, the
-    /// client's machine, `apply` installs its sidecar there and keeps it current
+    /// Names of the validator clients, comma-separated; each gets a certificate. HOST is the client's
+    /// machine. If you give it, `apply` installs a sidecar there and keeps it up to date
     #[arg(
         long = "client",
         value_name = "NAME[=HOST]",
@@ -57,7 +57,7 @@ pub(super) struct CreateArgs {
     #[arg(long = "fee-recipient", value_name = "ADDRESS|any")]
     #[arg(value_delimiter = ',', value_parser = FeeRecipient::parse)]
     fee_recipients: Vec<FeeRecipient>,
-    /// Do without the daily backups that `apply` starts on its own machine for whole keys
+    /// Take no daily backups. With whole keys, `apply` otherwise sets them up on the machine where it runs
     #[arg(long)]
     no_backups: bool,
     /// Address at which validator clients reach HAProxy; by default it runs on each client's

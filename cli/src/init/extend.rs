@@ -16,7 +16,7 @@ pub(super) struct ClientArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Name of the client, the common name of its certificate; and its machine, as for `init --client`
+    /// NAME is the common name of the client's certificate. HOST is the client's machine, as for `init --client`
     #[arg(value_name = "NAME[=HOST]", value_parser = Client::parse)]
     client: Client,
 }

@@ -48,7 +48,7 @@ enum InitCommand {
     Collect(renew::CollectArgs),
     /// Write the folder of an additional validator client
     Client(extend::ClientArgs),
-    /// Write the folders of a pool: a validator client and a key manager tool that have keys of their own
+    /// Write the folders of a pool: a validator client and a key manager tool that may use only the pool's keys
     Pool(pool::PoolArgs),
     /// Write the folder of an additional administrator
     Admin(extend::AdminArgs),

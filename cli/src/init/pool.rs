@@ -24,7 +24,7 @@ pub(super) struct PoolArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Name of the pool, of its tag and of its validator client; and that client's machine, as for
+    /// NAME names the pool, its tag and its validator client. HOST is that client's machine, as for
     /// `init --client`
     #[arg(value_name = "NAME[=HOST]", value_parser = Client::parse)]
     client: Client,

@@ -5,12 +5,14 @@ use consigner_directory::protection::ProtectionChoice;
 
 #[derive(Debug, Args)]
 pub(super) struct ProtectionArgs {
-    /// All your beacon nodes, comma-separated, or `none`. The nodes ask them whether a silent key signs
-    /// elsewhere before they start it. Every administrator can read these URLs
+    /// All your beacon nodes, comma-separated, or `none`. Before a key that has been silent may sign,
+    /// the nodes ask these beacon nodes whether another signer is using it. Every administrator can
+    /// read these URLs
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     beacon_url: Vec<String>,
-    /// Start silent keys without looking for another signer; --beacon-url alone takes that back. A
-    /// public network needs one of the two flags
+    /// Turn doppelganger protection off: keys that have been silent then sign without a check for
+    /// another signer. To turn it on again, give --beacon-url without this flag. A public network
+    /// needs either this flag or --beacon-url
     #[arg(long)]
     no_doppelganger_protection: bool,
 }

@@ -35,8 +35,8 @@ pub(super) struct UpdateArgs {
     /// Ids of nodes that are to leave the cluster, comma-separated
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     remove: Vec<u64>,
-    /// Take back the `init node` or the --remove of this id, before it is applied. A node that it was
-    /// to replace stays
+    /// Cancel the addition (`init node`) or removal (--remove) of this node, if it has not been
+    /// applied yet. If the node was to replace another, that other node stays a member
     #[arg(long, value_name = "ID", conflicts_with_all = ["remove", "revoke"])]
     cancel: Option<u64>,
     /// Clients and administrators to remove permanently from all files and future renewals,
@@ -53,12 +53,12 @@ pub(super) struct UpdateArgs {
         conflicts_with = "remove"
     )]
     revoke: Vec<String>,
-    /// The machines of clients, as for `init --client`, comma-separated; NAME= forgets one
+    /// Set clients' machines, as for `init --client`, comma-separated. `NAME=` alone unsets that client's machine
     #[arg(long = "client", value_name = "NAME=HOST", value_delimiter = ',', value_parser = Client::parse_change)]
     clients: Vec<Client>,
     #[command(flatten)]
     protection: ProtectionArgs,
-    /// Let `apply` start daily backups on its own machine. To end them, retire their administrator
+    /// Have `apply` set up daily backups on the machine where it runs. To end them, give --retire daily-backup
     #[arg(long)]
     daily_backups: bool,
     /// Make a new master key for the nodes; they keep the old one until --drop-old-master-keys

@@ -44,8 +44,8 @@ enum KeysCommand {
     Generate(Box<generate::GenerateArgs>),
     /// Import keys from keystores, Web3Signer configuration, AWS, Azure, GCP or Vault
     Import(Box<import::ImportArgs>),
-    /// Give all holders shares of the cluster's threshold keys, after a change of hosts, or split
-    /// its whole keys; adds no key
+    /// Give every holder its shares of the cluster's threshold keys, as after a change of hosts, or
+    /// split whole keys into shares. This never adds a key
     Repair(Box<import::RepairArgs>),
     /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not
     /// attested lately

@@ -5,8 +5,8 @@ use consigner_client::CheckedClient;
 
 #[derive(Debug, Args)]
 pub(super) struct OldHoldersArgs {
-    /// For threshold keys: confirms that every holder that is no longer listed is stopped for good.
-    /// One that runs again could help to sign twice
+    /// For threshold keys: confirms that every former holder is stopped for good. A former holder
+    /// that runs again could help to sign a slashable message
     #[arg(long)]
     pub(super) old_holders_stopped: bool,
 }

@@ -22,10 +22,10 @@ pub(super) struct TagArgs {
     /// All keys that belong to no tag
     #[arg(long, conflicts_with_all = NAMED, conflicts_with = "tag")]
     untagged: bool,
-    /// The tag that the keys get in place of their own; the policy must define it
+    /// The keys' new tag, which replaces their present one; the policy must define it
     #[arg(long, value_name = "TAG", value_parser = parse_tag, required_unless_present = "remove")]
     to: Option<String>,
-    /// Take the keys' own tags away
+    /// Remove the keys' tags. A key that the policy itself lists under a tag stays in that tag
     #[arg(long, conflicts_with = "to")]
     remove: bool,
 }

@@ -53,25 +53,25 @@ pub struct RestoreArgs {
     /// File with the backup's passphrase
     #[arg(long, value_name = "FILE", requires = "backup")]
     passphrase_file: Option<PathBuf>,
-    /// Confirms that the node on this former host, which cannot be reached, never runs again
+    /// A host of the old cluster that cannot be reached; confirms that its node will never run again
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     switched_off: Vec<String>,
     /// Go on although the old cluster runs with a quorum, and stop it for good
     #[arg(long)]
     replace_running_cluster: bool,
-    /// The Debian package, for a machine without Consigner
+    /// The Debian package to install on each machine that lacks Consigner
     #[arg(long, value_name = "FILE")]
     package: Option<PathBuf>,
-    /// Trust the clock, as for `consigner cluster restore`
+    /// Confirms that the clock is right although records are ahead of it, as for `consigner cluster restore`
     #[arg(long)]
     allow_future: bool,
-    /// Use this directory although a host has seen a later revocation or master key
+    /// Use this directory although it is outdated: it lacks a revocation or a master key that a host has
     #[arg(long)]
     overwrite: bool,
     /// Take back a restore that has not been resumed, and start the old nodes again
     #[arg(long)]
     go_back: bool,
-    /// With --go-back: confirms that the keys which you have deleted since sign nowhere else
+    /// With --go-back: confirms that no other signer uses the keys that you have deleted since the restore began
     #[arg(long, requires = "go_back")]
     no_other_signer: bool,
     /// Show the plan, and change nothing
@@ -82,7 +82,7 @@ pub struct RestoreArgs {
     yes: bool,
     #[command(flatten)]
     login: LoginArgs,
-    /// How long a node may take to serve
+    /// How long to wait for a node to serve after its start
     #[arg(long, value_name = "TIME", default_value = "2min", value_parser = durations::parse_seconds)]
     wait: Duration,
     #[command(flatten)]
@@ -94,7 +94,7 @@ pub struct RestoreArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Remembered for every further attempt")]
 struct LastingArgs {
-    /// Keys that may sign elsewhere by now (comma-separated); they are not restored
+    /// Keys to leave out of the restore, because another signer may be using them by now; comma-separated
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     deleted: Vec<PublicKey>,
     /// A policy to replace the restored one
@@ -109,10 +109,10 @@ struct LastingArgs {
     /// Restore nothing from this host's disk, if it is damaged or was broken into
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     ignore_disk: Vec<String>,
-    /// Also take the place of this cluster, which another restore has made
+    /// Also replace this cluster, made by another restore whose directory is lost. Stop all its nodes first
     #[arg(long, value_name = "ID")]
     former_cluster: Vec<ClusterId>,
-    /// Forget what earlier attempts were told with one of these flags
+    /// Flags such as --deleted stay in force for later attempts. This drops the named ones, as in `--forget archive`
     #[arg(long, value_name = "FLAG", value_delimiter = ',')]
     forget: Vec<LastingFlag>,
 }

@@ -36,8 +36,8 @@ pub(super) struct ExitArgs {
     /// [default: those that `init` or CONSIGNER_BEACON_URL names]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     beacon_url: Vec<String>,
-    /// Publish nothing, but write each signed exit to DIR/exit-INDEX.json; also for validators that
-    /// cannot leave yet
+    /// Publish nothing, but write each signed exit to DIR/exit-INDEX.json. This also works for
+    /// validators that are not yet allowed to exit
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Do not ask for confirmation

@@ -36,8 +36,8 @@ pub(in crate::keys) struct ImportArgs {
 #[derive(Debug, Args)]
 #[command(after_help = REPAIR_EXAMPLES)]
 pub(in crate::keys) struct RepairArgs {
-    /// Also replace the keys that the cluster has whole with shares, for good. A key whose keystore
-    /// does not open stays whole
+    /// Also split the cluster's whole keys into shares. This cannot be undone. A key whose keystore
+    /// cannot be decrypted stays whole
     #[arg(long)]
     pub(super) split: bool,
     /// Split only the public keys in this file
@@ -61,7 +61,7 @@ pub(super) struct AdditionArgs {
     /// by two signers; confirms that no other signer has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
-    /// Give the keys this tag, which makes them that pool's; the policy must define it
+    /// Give the keys this tag, which puts them into that pool; the policy must define it
     #[arg(long, value_name = "TAG", value_parser = tags::parse_tag)]
     pub(super) set_tag: Option<String>,
 }
@@ -81,8 +81,8 @@ pub(super) struct CommonArgs {
 /// The flags of an import or a repair that `consigner apply` and `restore` take too.
 #[derive(Debug, Args)]
 pub(crate) struct SupplyArgs {
-    /// For threshold keys: replace the shares even of keys that all holders have, which makes stolen
-    /// shares worthless
+    /// For threshold keys: make new shares of every key, even if no holder lacks its share. This
+    /// makes stolen shares worthless
     #[arg(long)]
     pub(crate) fresh_shares: bool,
     #[command(flatten)]
