@@ -78,13 +78,15 @@ section! {
         /// Whether signing waits for `cluster resume` after an outage of over an hour. On by
         /// default in newly formed clusters.
         pause_after_outage: Setting<bool> = optional(switch()),
-        /// Whether a key that was silent waits until a beacon node has watched an epoch without
-        /// seeing it. On by default on a public network, and wherever beacon.url is set.
+        /// Whether a key that has been silent, as after an import or an outage, may sign only after a
+        /// beacon node has seen no activity of its validator for an epoch. On by default on a public
+        /// network, and wherever beacon.url is set.
         doppelganger_protection: Setting<bool> = optional(switch()),
     }
 
     Beacon {
-        /// Your beacon nodes, which doppelganger protection asks whether held keys sign elsewhere.
+        /// URLs of your beacon nodes. Doppelganger protection asks them whether another signer is
+        /// using a held key.
         url: Setting<Vec<String>> = optional(urls()),
     }
 
@@ -100,8 +102,8 @@ section! {
         clients: Setting<Vec<String>> = required(names()),
         /// Common names that may use /admin and sign, until a policy is applied.
         admins: Defaulted<Vec<String>> = defaulted(names(), ""),
-        /// Common name of the client whose blocks and attestations go first, if several run the
-        /// same validators.
+        /// Common name of the client whose blocks and attestations go first, if several clients run
+        /// the same validators.
         preferred_client: Setting<String> = optional(text()),
         /// Maximum number of sign requests in flight; further ones get 503 at once.
         sign_requests_max: Defaulted<usize> =
@@ -288,8 +290,9 @@ section! {
     }
 
     Threshold {
-        /// Common names of the administrators who may import and delete threshold keys, whatever
-        /// the policy says. With any name here, this node holds shares and takes no whole key.
+        /// Common names of the administrators who may import and delete threshold keys, whatever the
+        /// policy says. If the list is not empty, this node holds shares and refuses to import whole
+        /// keys.
         admins: Defaulted<Vec<String>> = defaulted(names(), ""),
         /// Public keys of the validators whose exits this host's shares may sign, or `all`. A
         /// change in the file needs no restart.
@@ -505,7 +508,8 @@ section! {
 
     Archive {
         /// Percentage of the disk that is allotted to archive records. The node warns as they fill
-        /// it. Records that the database has confirmed may use half of it.
+        /// this space, but does not stop at it. Records that the database has already confirmed may
+        /// use half of the space.
         outbox_share_percent: Defaulted<u64> = defaulted(positive(), 20),
         /// How long records are kept when there is no database; forever if not set.
         retention: Setting<Duration> = optional(time_span()),
@@ -570,12 +574,11 @@ section! {
         /// Interval between the leader's heartbeats, which pause while the cluster is stable; at
         /// most a fifth of the lease.
         heartbeat: Defaulted<Duration> = defaulted(duration(), time(Timing::default().heartbeat)),
-        /// Obsolete: Consigner's own logic (driver) starts all elections, and builtin only causes a
-        /// warning.
+        /// Obsolete: the node always behaves as with `driver`, and `builtin` only causes a warning.
         election: Defaulted<&'static str> = defaulted(word(ELECTIONS), "driver"),
-        /// Obsolete: another value only causes a warning.
+        /// Obsolete and ignored. A value other than the default causes a warning.
         election_min: Defaulted<Duration> = defaulted(duration(), "350ms"),
-        /// Obsolete: another value only causes a warning.
+        /// Obsolete and ignored. A value other than the default causes a warning.
         election_max: Defaulted<Duration> = defaulted(duration(), "400ms"),
         /// Time without contact after which followers suspect that the leader has failed, and an
         /// isolated node stops signing. Use the same value on all nodes.
@@ -583,8 +586,8 @@ section! {
         /// How long a request waits for a leader.
         leader_wait: Defaulted<Duration> =
             defaulted(duration(), time(Timing::default().leader_wait)),
-        /// Timeout of one attempt to forward a request to the leader. It starts again while the
-        /// connection to the leader works.
+        /// How often a follower that has forwarded a request checks its connection to the leader. It
+        /// sends the request again if the connection is dead, but not if the leader is only slow.
         forward_try: Defaulted<Duration> =
             defaulted(duration(), time(Timing::default().forward_try)),
         /// Whether this node becomes the leader whenever it can.
@@ -594,8 +597,8 @@ section! {
         rules_max: Defaulted<u32> = defaulted(count(), 0),
         /// Number of log entries between snapshots.
         snapshot_every: Defaulted<u64> = defaulted(positive(), 2000),
-        /// Maximum log size between snapshots, and maximum log size kept behind the newest
-        /// snapshot.
+        /// Maximum growth of the Raft log between snapshots. Also the maximum size of the entries
+        /// that are kept although the newest snapshot covers them.
         snapshot_bytes: Defaulted<u64> =
             defaulted(bytes(), mebibytes(DiskOptions::default().snapshot_bytes)),
     }
@@ -603,8 +606,8 @@ section! {
     Disk {
         /// Disk usage at which the node warns.
         warn_percent: Defaulted<u64> = defaulted(positive(), DiskOptions::default().warn_percent),
-        /// Disk usage at which the node gives up leadership and stops accepting proposals. From 95
-        /// on, it does so only with under 6 GiB free.
+        /// Disk usage at which the node stops serving and gives up leadership. If this is 95 or more,
+        /// the node stops only when it also has less than 6 GiB free.
         stop_percent: Defaulted<u64> = defaulted(positive(), DiskOptions::default().stop_percent),
     }
 }
