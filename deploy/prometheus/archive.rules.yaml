@@ -19,9 +19,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} still runs, although a restored cluster has replaced it: stop one of the two clusters at once"
           description: >-
-            A cluster was restored from this one and has adopted its archive, but this one still runs. Both hold the same keys and share no
-            history, so they can get validators slashed. `consigner archive status` names the newer cluster. Stop all nodes of one of them
-            now, usually the old one, and revoke their access to KMS or Vault. See docs/runbooks/postgres.md#after-a-restore.
+            A cluster was restored from this one and has adopted its archive, but this one still runs. Both have the same keys, and neither
+            knows what the other signs, so they can get validators slashed. `consigner archive status` names the newer cluster. Stop all
+            nodes of one of them now, usually the old one, and revoke their access to KMS or Vault. See
+            docs/runbooks/postgres.md#after-a-restore.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignertwoclusters
       - alert: ConsignerArchiveContradicts
         expr: increase(consigner_archive_errors_total{class=~"conflict|foreign|behind|hole"}[15m]) > 0

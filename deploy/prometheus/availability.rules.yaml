@@ -28,9 +28,10 @@ groups:
           summary: "No node of cluster {{ or $labels.cluster_id $labels.job }} can sign: every duty is being missed"
           description: >-
             No node is ready, or Prometheus can reach none. Every validator is missing its duties, but nothing slashable is signed.
-            `consigner cluster status` says whether the nodes are down, lack a quorum, are waiting after a start or cannot open their
-            keys. Start the missing nodes on their own disks, never from a snapshot, and never form a second cluster. Follow
-            docs/runbooks/troubleshooting.md. If you have retired this cluster, the alert ends an hour after you removed its targets.
+            `consigner cluster status` says whether the nodes are down, lack a quorum, are waiting after a start or cannot open their keys.
+            Start the missing nodes on their own disks, never from a snapshot, and never form a second cluster. Follow
+            docs/runbooks/troubleshooting.md. If you have retired this cluster, the alert ends an hour after you remove its targets from
+            Prometheus.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersignsnothing
       - record: consigner:cluster_voters
         # A node that is not ready may not know the current members.
@@ -113,9 +114,9 @@ groups:
           summary: "{{ $labels.instance }} answered about {{ $value | printf \"%.0f\" }} sign requests with 503, with 500 or too late in five minutes"
           description: >-
             The sidecar asks another node after such an answer, so a few of them during a failover need no action. But a duty is missed if
-            the client has no sidecar, or if every node failed. Search the node's log for `a duty is not answered`, which gives the
-            reason. If the failures go on, follow docs/runbooks/troubleshooting.md. A 500 is a bug, so please report it.
-            A request that its caller gave up after 2.5 s or more is only in the audit log.
+            the client has no sidecar, or if every node failed. Search the node's log for `a duty is not answered`, which gives the reason.
+            If the failures go on, follow docs/runbooks/troubleshooting.md. A 500 is a bug, so please report it. A request counts as too
+            late if its caller gave up after waiting 2.5 s or more. Such requests appear in the audit log, but not in the node's log.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerrequestsfail
       - alert: ConsignerDutiesTooSlow
         # A few are normal: `consigner connect` gives up a try when another node has answered.
@@ -135,15 +136,15 @@ groups:
         expr: increase(consigner_duties_lost_total{reason!~"unavailable|internal|abandoned"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refused a duty that nobody got signed ({{ $labels.reason }})"
+          summary: "{{ $labels.instance }} refused a duty, which was therefore missed ({{ $labels.reason }})"
           description: >-
-            A block or an attestation was refused with 412, and no other request got that duty signed. The duty is missed and the validator
-            is safe. That is expected for some minutes after an outage, an import or a restore
+            A block or an attestation was refused with 412, and the cluster did not sign that duty for any other request either. The duty is
+            missed, but the validator is safe. Refusals are expected for some minutes after an outage, an import or a restore
             (docs/concepts/floors.md#how-long-a-pause-lasts). The reason `held` means that the key waits for doppelganger protection
-            (docs/concepts/doppelganger.md): the client is not at fault, and `consigner cluster status` says when the key starts.
-            Otherwise, search the log for `refused to sign`, which names the key and the client, and check that client's beacon node and
-            clock. If the reason is `other_chain`, correct the client's network. Never move the key to another signer to get around a
-            refusal. See docs/runbooks/troubleshooting.md#refused-with-412.
+            (docs/concepts/doppelganger.md): the client is not at fault, and `consigner cluster status` says when the key starts. Otherwise,
+            search the log for `refused to sign`, which names the key and the client, and check that client's beacon node and clock. If the
+            reason is `other_chain`, correct the client's network. Never move the key to another signer to get around a refusal. See
+            docs/runbooks/troubleshooting.md#refused-with-412.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerslashingprotectionrefuses
       - alert: ConsignerDutiesDenied
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"forbidden|too_many"}[10m])) > 0
@@ -173,10 +174,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gets duties of a fork that it does not know"
           description: >-
-            A client's requests name a fork version that the node does not know for its network. They get 400, unless the client's signing
-            root shows that the fork has not changed the message. Once that fork is active, the validators of that client miss duties. If
-            the client is on the right network, upgrade the nodes one by one, or give them a network file that has the fork
-            (docs/runbooks/fork.md#check-the-nodes).
+            A client's requests name a fork version that the node does not know for its network. The node signs such a duty only if it
+            includes a signing root that matches the node's own, which shows that the fork has not changed the message. All others get 400.
+            Once that fork is active, the validators of that client miss duties. If the client is on the right network, upgrade the nodes
+            one by one, or give them a network file that has the fork (docs/runbooks/fork.md#check-the-nodes).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerunknownfork
       - alert: ConsignerValidatorsIdle
         # A node that is cut off sees no attestations.
@@ -186,11 +187,11 @@ groups:
         annotations:
           summary: "{{ $value }} validators of cluster {{ $labels.cluster_id }} have not signed lately"
           description: >-
-            These validators have not attested for 3 epochs, and those that are active are penalised in every epoch. `consigner keys list
-            --idle` names them, each with a reason (docs/runbooks/keys.md#idle-validators), and `consigner history explain` says what became
-            of a validator's duty. After an outage, an import or a restore, a floor or a hold may be the reason. If its requests do not
-            arrive, check the validator client, its beacon node and its connection to the nodes. Validators that await activation or have
-            exited also count as idle. Delete the keys of those that have exited.
+            These validators have not attested for 3 epochs, and those that are active are penalised in every epoch.
+            `consigner keys list --idle` names them, each with a reason (docs/runbooks/keys.md#idle-validators), and
+            `consigner history explain` says what became of a validator's duty. After an outage, an import or a restore, a floor or a hold
+            may be the reason. If a validator's requests do not arrive, check the validator client, its beacon node and its connection to
+            the nodes. Validators that await activation or have exited also count as idle. Delete the keys of those that have exited.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignervalidatorsidle
       - alert: ConsignerSealerDown
         expr: consigner_sealer_up == 0
@@ -248,8 +249,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has met a node on {{ $labels.host }} of another cluster with the same keys"
           description: >-
-            One of the two clusters was restored from the other, or both from a third. They share no history, so they can get validators
-            slashed. `consigner cluster status` says whether that node still runs. If it does, stop one of the clusters at once. See
+            This node has been in contact with a node of another cluster that has the same keys. One of the two clusters was restored from
+            the other, or both from a third. Neither knows what the other signs, so they can get validators slashed.
+            `consigner cluster status` says whether the other cluster's node still runs. If it does, stop one of the clusters at once. See
             docs/runbooks/restore.md#if-old-hosts-return.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerothersigner
       - alert: ConsignerFloorNeedsOperator
@@ -271,10 +273,11 @@ groups:
         annotations:
           summary: "Another signer was seen with keys of cluster {{ $labels.cluster_id }}, so {{ $value }} keys are blocked"
           description: >-
-            A beacon node has seen a validator at work while this cluster held its key. That key, and all that were held with it, stay
-            blocked here until you act, even if the other signer stops. `consigner keys list` marks those that were seen. Stop the other
-            signer for good, or delete the keys that have moved to it. Then run `consigner cluster resume`, and the keys are watched anew.
-            See docs/concepts/doppelganger.md#a-blocked-group.
+            A beacon node has seen a validator active while doppelganger protection kept this cluster from signing with its key, so another
+            signer must have the key. That key, and all keys that were held together with it, stay blocked here until you act, even if the
+            other signer stops. `consigner keys list` marks the keys that were seen. Stop the other signer for good, or delete the keys that
+            have moved to it. Then run `consigner cluster resume`, which has the beacon nodes watch the keys again. They start if no other
+            signer is seen. See docs/concepts/doppelganger.md#a-blocked-group.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdoppelganger
       - alert: ConsignerHoldNeedsOperator
         expr: |
@@ -286,10 +289,10 @@ groups:
         annotations:
           summary: "{{ $value }} keys of cluster {{ $labels.cluster_id }} have been held for too long"
           description: >-
-            After an outage, an import or a restore, a key is held until a beacon node has watched a whole epoch without seeing it. These
-            keys will not start without you, and miss their duties. `consigner cluster status` says what is wrong with the beacon nodes or
-            the clocks. Repair that, and the hold ends by itself. If you are sure that no other signer has these keys, `consigner cluster resume
-            --no-other-signer` ends it at once. See docs/concepts/doppelganger.md#a-hold-that-does-not-end.
+            After an outage, an import or a restore, a key is held until a beacon node has watched a whole epoch without seeing it. That
+            check has not succeeded for these keys, so they miss their duties until you act. `consigner cluster status` says what is wrong
+            with the beacon nodes or the clocks. Repair that, and the hold ends by itself. If you are sure that no other signer has these
+            keys, `consigner cluster resume --no-other-signer` ends it at once. See docs/concepts/doppelganger.md#a-hold-that-does-not-end.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholdneedsoperator
       - alert: ConsignerBeaconNodeUnusable
         # Outlasts the restart of a beacon node, after which Nimbus gives no answer for two epochs.
@@ -300,10 +303,10 @@ groups:
           summary: "{{ $labels.instance }} cannot use {{ $value }} of its beacon nodes"
           description: >-
             For a quarter of an hour, a beacon node in `beacon.url` has been unreachable, not synced, on another network, or unable to say
-            which validators are live. Or the node has no beacon node on a public network, and has not opted out. Keys that sign are not
-            affected, but without any usable beacon node, keys stay held after the next outage, import or restore.
-            `consigner cluster status` names the beacon node and its problem. Repair it or the route to it, or correct the URL.
-            See docs/concepts/doppelganger.md#beacon-nodes.
+            which validators are live. The alert also fires if a node on a public network has no `beacon.url`, unless you have turned
+            doppelganger protection off. Keys that are signing are not affected, but without any usable beacon node, keys stay held after
+            the next outage, import or restore. `consigner cluster status` names the beacon node and its problem. Repair it or the route to
+            it, or correct the URL. See docs/concepts/doppelganger.md#beacon-nodes.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerbeaconnodeunusable
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.

@@ -51,8 +51,9 @@ groups:
         annotations:
           summary: "The holder {{ $labels.holder }} gave {{ $labels.instance }} a wrong partial signature"
           description: >-
-            That holder's host is faulty or was broken into. No wrong signature reaches a client, and the other holders sign without it.
-            Reinstall the host and run `consigner keys repair` (docs/runbooks/members.md#after-an-intrusion).
+            The host of the named holder is faulty or was broken into. No wrong signature reaches a client, and the other holders sign
+            without it. Reinstall the host, and replace its node with `consigner init node --replaces` and `consigner apply`, which also
+            gives all holders new shares (docs/runbooks/members.md#after-an-intrusion).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderanswerswrongly
       - alert: ConsignerHolderLacksShares
         expr: consigner_holder_shares_missing > 0
@@ -61,8 +62,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot sign for some threshold keys"
           description: >-
-            The cluster can lose one host fewer than planned. If this host is new or has lost its shares, run `consigner keys repair` with
-            the keystores. Otherwise `consigner cluster status` says why its shares are sealed, or why it refuses attestations.
+            This host has no usable share of some keys, so those keys tolerate one failed host fewer than planned. If the host is new or has
+            lost its shares, run `consigner apply`, which repairs the keys (docs/runbooks/members.md#repair-the-shares). Otherwise
+            `consigner cluster status` says why the host cannot decrypt its shares, or why it refuses attestations.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderlacksshares
       - alert: ConsignerImportUnfinished
         # A running import stops each batch for a fraction of a second.
@@ -70,10 +72,11 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "An import has stopped threshold keys on {{ $labels.instance }}, and has not brought their new shares"
+          summary: "An unfinished import or repair has left threshold keys on {{ $labels.instance }} without shares"
           description: >-
-            These keys may sign nothing until you repeat the import or the repair. `consigner keys repair` is enough for the keys that the
-            cluster had before, and takes the stopped ones first.
+            An import or a repair stops each batch of keys before it hands out their new shares, and it was interrupted between these two
+            steps. The stopped keys may sign nothing until you repeat the interrupted command, with the same directory. For keys that the
+            cluster had before the import, `consigner keys repair` with the keystores works too. It repairs the stopped keys first.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerimportunfinished
       - alert: ConsignerTooFewHolders
         # If no holder has a share, none knows the threshold, which is at least 2.
@@ -88,6 +91,7 @@ groups:
         annotations:
           summary: "Too few holders have all their shares, so threshold keys do not sign"
           description: >-
-            Bring back the missing nodes and keyholders; `consigner cluster status` names them. If their shares are lost, or an import was
-            interrupted, run `consigner keys repair` with the keystores (docs/runbooks/members.md#replace-a-host).
+            Fewer holders have all their shares than a signature needs. Bring back the missing nodes and keyholders;
+            `consigner cluster status` names them. If an import or a repair was interrupted, repeat that command. If the shares are lost,
+            run `consigner apply` or `consigner keys repair` with the keystores (docs/runbooks/members.md#repair-the-shares).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignertoofewholders

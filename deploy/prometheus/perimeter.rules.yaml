@@ -12,8 +12,8 @@ groups:
           description: >-
             A certificate or CA of this listener expires within 14 days, and then clients or peers cannot connect. Certificates that were
             issued together expire together, which stops the whole cluster. `consigner doctor` lists each one with its expiry date. Renew it
-            and replace the file, which the node reloads by itself (docs/runbooks/certificates.md#renew-certificates). If the alert is about
-            `client`, the certificate is that of a recent caller, and the status page names it.
+            and replace the file, which the node reloads by itself (docs/runbooks/certificates.md#renew-certificates). If the label `what`
+            is `client`, the certificate belongs to a recent caller, which the status page names.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignercertificateendssoon
       - alert: ConsignerCertificateEndsNow
         expr: (consigner_tls_certificate_expiry_seconds{what!="crl"} - time()) / 86400 < 2
@@ -23,8 +23,8 @@ groups:
           description: >-
             A certificate or CA of this listener expires within two days, or has expired. From then on, no client or peer can connect to it.
             Renew it now and replace the file. No restart is needed (docs/runbooks/certificates.md#renew-certificates). If you have done
-            that already, check whether ConsignerCertificateFilesUnusable is firing. If the alert is about `client`, the certificate is that
-            of a caller, and the status page names it.
+            that already, check whether ConsignerCertificateFilesUnusable is firing. If the label `what` is `client`, the certificate
+            belongs to a recent caller, which the status page names.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignercertificateendsnow
       - alert: ConsignerRevocationListEndsNow
         # Lists live for a day or a week, so only one that is about to run out is late.

@@ -6,11 +6,12 @@ groups:
         expr: increase(consigner_connect_duties_failed_total[5m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The sidecar {{ $labels.instance }} has failed duties of its validator client"
+          summary: "The sidecar {{ $labels.instance }} could not get duties of its validator client signed"
           description: >-
-            Within five minutes, duties got neither a signature nor the cluster's verdict. The nodes may never have seen them.
-            `journalctl -u consigner-connect` on the client's machine says what each node answered. If `consigner cluster status` finds
-            nothing wrong, look at the network between that machine and the nodes, and at the sidecar's certificate.
+            In the last five minutes, the sidecar got neither a signature nor a refusal from the cluster for some duties. The nodes may
+            never have seen those requests. `journalctl -u consigner-connect` on the client's machine says what each node answered. If
+            `consigner cluster status` finds nothing wrong, look at the network between that machine and the nodes, and at the sidecar's
+            certificate.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersidecarfailsduties
       - alert: ConsignerSidecarDown
         # In a job of another name, a sidecar is known by the metrics that it has had.
@@ -22,8 +23,9 @@ groups:
         annotations:
           summary: "The sidecar {{ $labels.instance }} does not answer"
           description: >-
-            If the sidecar is down, its validator client signs nothing, and no node knows of those duties. Run
-            `systemctl status consigner-connect` on the client's machine. If it runs, check the way from Prometheus to its metrics port.
+            If the sidecar is down, its validator client signs nothing, and the nodes cannot report the missed duties, because no request
+            reaches them. Run `systemctl status consigner-connect` on the client's machine. If the sidecar is running, check that Prometheus
+            can reach its metrics port.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersidecardown
       - alert: ConsignerSidecarLostNode
         expr: consigner_connect_nodes_down > 0
@@ -32,7 +34,8 @@ groups:
         annotations:
           summary: "The sidecar {{ $labels.instance }} cannot reach every node"
           description: >-
-            Its client has fewer nodes to spare than the cluster's status says, so a restart of another node can cost duties.
-            `journalctl -u consigner-connect` on the client's machine names the node and the reason. If `consigner cluster status` shows
-            that node as ready, open the firewalls between the two machines. If the node was replaced, run `consigner apply`.
+            For ten minutes, this sidecar has been unable to reach at least one node. Its validator client depends on the remaining nodes,
+            so restarting one of them can cost duties even if the cluster is healthy. `journalctl -u consigner-connect` on the client's
+            machine names the node and the reason. If `consigner cluster status` shows that node as ready, open the firewalls between the
+            two machines. If the node was replaced, run `consigner apply`.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersidecarlostnode

@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster_id }} has no backup from the last 26 hours"
           description: >-
-            The cluster holds keys, and no backup has been taken from it for over a day. If most disks were lost now, you would have to
-            import every key that was added since the last backup from its keystore again. Run `consigner cluster backup`, and repair the
+            The cluster holds keys, and no backup has been taken from it for over a day. If most disks were lost now, every key that was
+            added since the last backup would have to be imported again from its keystore. Run `consigner cluster backup`, and repair the
             job that should do so daily (docs/runbooks/restore.md#back-up).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerbackupold
