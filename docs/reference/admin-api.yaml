@@ -5,7 +5,7 @@ info:
   version: "1"
   description: |
     The routes that the `consigner` commands call. They are served on the API port, or on `admin.listen`.
-    `x-permission` names the operations of the policy of which a caller needs one.
+    `x-permission` lists operations of the policy. A caller must be allowed at least one of them.
 
     Requests with an unknown field are refused. Later versions add fields to answers, and an answer may leave out
     those that are not required here. docs/reference/api.md has the status codes, headers and limits.
@@ -61,7 +61,7 @@ paths:
 
   /admin/v1/cluster/status:
     get:
-      summary: Every member's own view.
+      summary: "The status of each member, as that member reports it."
       x-permission: [admin.status]
       responses:
         "200":
@@ -71,7 +71,7 @@ paths:
 
   /admin/v1/cluster/overview:
     get:
-      summary: The facts of the status page.
+      summary: The data that the status page shows.
       x-permission: [admin.status]
       responses:
         "200":
@@ -81,7 +81,7 @@ paths:
 
   /admin/v1/cluster/init:
     post:
-      summary: Form a cluster of nodes that belong to none.
+      summary: Form a cluster from nodes that do not belong to one yet.
       x-permission: [admin.cluster]
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/InitCluster"}}}
@@ -165,7 +165,7 @@ paths:
 
   /admin/v1/cluster/accept-restart:
     post:
-      summary: Vouch for the disk of a node that waits after its start. Ask that node.
+      summary: Confirm that the disk of a restarted node is current when too few peers can vouch for it. Call the waiting node itself.
       x-permission: [admin.cluster]
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/MemberId"}}}
@@ -231,7 +231,7 @@ paths:
 
   /admin/v1/keyholder:
     get:
-      summary: The asked node's keyholder.
+      summary: The keyholder of the node that is called.
       x-permission: [admin.status, admin.keys-import, admin.cluster]
       parameters:
         - {name: nonce, in: query, required: true, schema: {type: string}, description: "32 bytes in hexadecimal, which the attestation document repeats."}
@@ -272,7 +272,7 @@ paths:
   /admin/v1/holder/holds:
     post:
       summary: Have doppelganger protection hold threshold keys that lack shares, before a repair gives them new ones.
-      description: For the same callers as an order. A key that the node knows to have attested in this epoch or the last is left as it is.
+      description: Allowed for the same callers as /admin/v1/holder. A key is not held if the node knows that it has attested in this epoch or the last.
       x-permission: []
       requestBody:
         content: {application/json: {schema: {type: object, required: [data], properties: {data: {type: array, items: {type: string}}}}}}
@@ -285,7 +285,7 @@ paths:
   /admin/v1/holder/keys:
     post:
       summary: List the validators for which this host's holder has ever had an order, deleted ones included.
-      description: For the same callers as an order.
+      description: Allowed for the same callers as /admin/v1/holder.
       x-permission: []
       requestBody:
         content: {application/json: {schema: {type: object, description: "`after` is the last public key of the previous page."}}}
@@ -298,7 +298,7 @@ paths:
   /admin/v1/holder/own-key:
     post:
       summary: Have this host's holder seal its shares under a new key of its own.
-      description: For the same callers as an order.
+      description: Allowed for the same callers as /admin/v1/holder.
       x-permission: []
       responses:
         "200":
@@ -337,8 +337,8 @@ paths:
       summary: One page of a complete export.
       x-permission: [admin.history-export]
       parameters:
-        - {name: after, in: query, schema: {type: integer}, description: "0, then the previous page's next, until that is null."}
-        - {name: upto, in: query, schema: {type: integer}, description: The first page's upto.}
+        - {name: after, in: query, schema: {type: integer}, description: "0 for the first page, and then the `next` of the previous page. On the last page, `next` is null."}
+        - {name: upto, in: query, schema: {type: integer}, description: "For later pages, the `upto` that the first page returned."}
         - {name: pubkeys, in: query, schema: {type: string}, description: "Public keys, comma-separated; all validators if left out."}
       responses:
         "200":
@@ -434,7 +434,7 @@ paths:
 
   /admin/v1/keys/tags:
     get:
-      summary: The held and the deleted keys of a tag.
+      summary: "List the keys of a tag, including those that were deleted."
       x-permission: [admin.keys-list]
       parameters:
         - {name: tag, in: query, required: true, schema: {type: string}, description: Empty for the keys that belong to no tag.}
@@ -450,7 +450,7 @@ paths:
         content: {application/json: {schema: {$ref: "#/components/schemas/TagKeys"}}}
       responses:
         "200":
-          description: "No node goes by the former tags. Each status is `tagged`, `unchanged` or `not_found`."
+          description: "Sent once no node uses the former tags any more. Each status is `tagged`, `unchanged` or `not_found`."
           content: {application/json: {schema: {type: object, required: [data], properties: {data: {type: array, items: {$ref: "#/components/schemas/KeyStatus"}}}}}}
         default: {$ref: "#/components/responses/Error"}
 
@@ -459,8 +459,8 @@ paths:
       summary: Import secret keys.
       x-permission: [admin.keys-import]
       parameters:
-        - {name: signer_stopped, in: query, schema: {type: boolean}, description: "The caller has itself just stopped the signer that wrote the history. Keys that it used in this epoch or the last get no floor."}
-        - {name: as_absent, in: query, schema: {type: boolean}, description: "Judge the keys of `check` as if the log did not list them. Any member can list a deleted threshold key again."}
+        - {name: signer_stopped, in: query, schema: {type: boolean}, description: "States that the caller has just stopped the signer that wrote the history. Keys with which that signer signed in this epoch or the last then get no floor."}
+        - {name: as_absent, in: query, schema: {type: boolean}, description: "Check the keys of `check` as if the cluster did not have them. This is for threshold keys, where a dishonest member could have put a deleted key back on the cluster's list."}
         - {name: split, in: query, schema: {type: boolean}, description: "The keys of `shared` replace the cluster's whole keys, and no key is added. Only for `keys repair --split`, which has first given every holder its share. Needs rules version 8."}
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/ImportKeys"}}}
@@ -475,7 +475,7 @@ paths:
       summary: "Delete keys, as the key manager API does."
       x-permission: [admin.keys-delete]
       parameters:
-        - {name: holders_stopped, in: query, schema: {type: boolean}, description: "The caller has stopped the holders. Without it, a threshold key gets `error`."}
+        - {name: holders_stopped, in: query, schema: {type: boolean}, description: "States that the caller has ordered the holders to stop signing with these keys. Without it, a threshold key gets `error`."}
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/DeleteKeys"}}}
       responses:
@@ -530,7 +530,7 @@ paths:
 
   /admin/v1/keys/data-keys/erase:
     post:
-      summary: Erase removed data keys from the asked node's files. Ask every member.
+      summary: Erase removed data keys from the files of the node that is called. Call every member.
       x-permission: [admin.keys-rewrap]
       responses:
         "200":
@@ -626,7 +626,7 @@ paths:
 
   /admin/v1/archive/backfill:
     post:
-      summary: Refill a database that has lost rows. Ask the leader.
+      summary: Refill a database that has lost rows. Call the leader.
       x-permission: [admin.cluster]
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/BackfillRequest"}}}
@@ -743,7 +743,7 @@ components:
       properties:
         wish: {type: string, enum: ["on", "off"], description: Whether its settings ask for doppelganger protection.}
         nodes:
-          description: "Those of beacon.url; empty if it does not ask for the protection."
+          description: "The beacon nodes of beacon.url; empty if the node's settings turn the protection off."
           type: array
           items:
             type: object
@@ -751,7 +751,7 @@ components:
             properties:
               name: {type: string, description: Its URL without the path.}
               is_usable: {type: boolean, description: Whether it can watch held keys.}
-              problem: {type: [string, "null"], description: "Why it cannot. Without a problem, it has not been tried yet."}
+              problem: {type: [string, "null"], description: "Why it is not usable. If it is not usable and this is null, it has not been tried yet."}
               other_schedule: {type: [string, "null"], description: How its forks differ from the node's.}
 
     Block:
@@ -771,14 +771,14 @@ components:
         not_after: {type: integer, description: Seconds since the Unix epoch.}
 
     CertificateRow:
-      description: A certificate and its end.
+      description: A certificate and its expiry.
       type: object
       required: [not_after_ms, owner, what, level]
       properties:
-        not_after_ms: {type: integer, description: Its end.}
+        not_after_ms: {type: integer, description: When it expires.}
         owner: {type: string, description: Whose it is.}
         what: {type: string, description: What it is for.}
-        level: {$ref: "#/components/schemas/Level", description: How near its end is.}
+        level: {$ref: "#/components/schemas/Level", description: How near its expiry is.}
 
     CheckPolicy:
       description: Asks whether the policy allows some caller an operation.
@@ -826,8 +826,8 @@ components:
       properties:
         signed: {type: integer, description: With a signature.}
         refused: {type: integer, description: "With 4xx: slashable, forbidden, malformed, or for an unknown key."}
-        rivals: {type: integer, description: Those of the refused whose duty was signed for another request.}
-        failed: {type: integer, description: "With 5xx, or not before the client gave up."}
+        rivals: {type: integer, description: Refused requests whose duty the cluster signed for another request.}
+        failed: {type: integer, description: "With 5xx, or still unanswered when the client gave up."}
 
     CreateDataKey:
       description: Creates a data key.
@@ -922,10 +922,10 @@ components:
       properties:
         not_ready:
           type: [string, "null"]
-          description: "Why the process does not serve although its cluster does: keys are imported or not open, it is stopping."
+          description: "Why the process does not serve although its cluster does: for example, keys are being imported or are not open, or it is stopping."
         sealers: {type: array, items: {$ref: "#/components/schemas/SealerHealth"}, description: The sealers that are set up.}
-        keys_open: {type: integer, description: Keys of the cluster that are open here. None is while the keyholder does not respond.}
-        keys_waiting: {type: integer, description: Keys of the cluster that are not.}
+        keys_open: {type: integer, description: Keys of the cluster that are open on this node. It is 0 while the keyholder does not respond.}
+        keys_waiting: {type: integer, description: Keys of the cluster that are not open on this node.}
         certificate:
           anyOf: [{$ref: "#/components/schemas/CertificateEnd"}, {type: "null"}]
           description: The certificate that expires first.
@@ -937,13 +937,13 @@ components:
         round_trips_us:
           type: object
           additionalProperties: {type: integer}
-          description: "Microseconds to each other member and back, by node id; lossy links are left out."
+          description: "The round trip to each other member in microseconds, by node id; lossy links are left out."
         prefers_to_lead: {type: boolean, description: Whether it is a preferred leader.}
         lease_us: {type: [integer, "null"], description: Microseconds of its serving lease.}
         timeouts_us:
           type: object
           additionalProperties: {type: integer}
-          description: "Microseconds that it gives each other member for an append or a vote, by node id."
+          description: "How many microseconds it waits for each other member to answer an append or a vote, by node id."
         warnings:
           type: array
           items: {type: string}
@@ -956,13 +956,13 @@ components:
           anyOf: [{$ref: "#/components/schemas/TimeStatus"}, {type: "null"}]
           description: "The ceiling and the gap rule."
         is_in_contact: {type: [boolean, "null"], description: "Whether it has kept up with a leader within its lease."}
-        last_backup_ms: {type: integer, description: When it has last handed out a backup; absent if it has not since its start.}
+        last_backup_ms: {type: integer, description: When this node last served a backup; absent if it has served none since its start.}
         probes:
           description: The sidecars and balancers that have checked its health in the last 10 s; absent if it cannot tell.
           type: object
           required: [is_early, probers]
           properties:
-            is_early: {type: boolean, description: Whether it has run for less than that time.}
+            is_early: {type: boolean, description: Whether the node has started so recently that some of them may not have found it yet.}
             probers:
               type: array
               items:
@@ -973,20 +973,20 @@ components:
                   name: {type: [string, "null"], description: "Its name and address, if the caller has `admin.policy-read`."}
                   age_ms: {type: integer, description: The time since its last check.}
         other_signers:
-          description: The nodes of other clusters with the same keys that it has met within a day; absent if there are none.
+          description: Nodes of other clusters with the same keys with which this node has had contact in the last day; absent if there are none.
           type: array
           items:
             type: object
             required: [cluster, node, host, is_running]
             properties:
               cluster: {type: string, description: That node's cluster.}
-              node: {type: integer, description: "Its id there, or 0 for a listener at an old member's address that turns this node away."}
+              node: {type: integer, description: "Its id in that cluster. It is 0 if something listens at the address of a member of the old cluster, but refuses this node and so is not identified."}
               host: {type: string, description: Its name or address.}
               is_running: {type: boolean, description: Whether it has called or answered in the last seconds.}
         holds: {$ref: "#/components/schemas/HoldsStatus", description: The keys that doppelganger protection holds.}
         beacon:
           anyOf: [{$ref: "#/components/schemas/BeaconStatus"}, {type: "null"}]
-          description: "Its beacon nodes; 0.5.0 has none."
+          description: "Its beacon nodes. A node of version 0.5.0 does not report them."
         holder:
           description: Its shares; only with threshold keys.
           type: object
@@ -1157,13 +1157,13 @@ components:
         after: {anyOf: [{$ref: "#/components/schemas/HighMark"}, {type: "null"}], description: After.}
 
     HoldsStatus:
-      description: Doppelganger protection. It names no keys while the cluster waits to be resumed.
+      description: Doppelganger protection. While the cluster waits to be resumed, no held keys are reported.
       type: object
       required: [is_on, waiting, overdue, blocked, groups]
       properties:
         is_on: {type: boolean, description: Whether the protection is on.}
         waiting: {type: integer, description: "Keys that wait for a beacon node's evidence, and are not overdue."}
-        overdue: {type: integer, description: "Keys that have waited for six epochs or more, or wait because every vote is ahead of the clock."}
+        overdue: {type: integer, description: "Keys that have waited for six epochs or more, or wait because every attestation is ahead of the cluster's clock."}
         blocked: {type: integer, description: "Keys that wait for the operator, because another signer was seen."}
         groups:
           description: "Up to 16 groups of keys that are held together, the most urgent first."
@@ -1174,7 +1174,7 @@ components:
             properties:
               keys: {type: integer, description: How many keys it has.}
               since_epoch: {type: integer, description: The epoch in which its hold began.}
-              state: {type: string, enum: [waiting, overdue, blocked], description: Which count includes its keys.}
+              state: {type: string, enum: [waiting, overdue, blocked], description: Which of the three counts above includes its keys.}
               until: {type: [string, "null"], description: "When they start at the earliest, unless they are blocked."}
               why: {type: string, description: Why they are held.}
               cure: {type: string, description: What to do.}
@@ -1199,7 +1199,7 @@ components:
         waiting:
           type: array
           items: {$ref: "#/components/schemas/IdleValidator"}
-          description: "Those whose record was imported or raised too recently to tell, and that have not attested here since."
+          description: "Validators that have not attested here since their history was imported or raised, which was too recently to count them as idle."
 
     IdleValidator:
       description: One validator without a recent attestation.
@@ -1228,12 +1228,12 @@ components:
         accept:
           type: array
           items: {$ref: "#/components/schemas/PublicKey"}
-          description: "Keys to import although they were deleted here or ran on two signers, and no newer history comes with them."
+          description: "Keys to import even though they were deleted from this cluster and come without a newer history, or were used by two signers."
         justified_epoch:
           type: [integer, "null"]
-          description: "The highest epoch that any beacon node of these keys has justified: the source of their floor, if they get one."
+          description: "The highest epoch that any beacon node of these keys has justified. If the keys get a floor, this is its source epoch."
         allow_lower_source: {type: boolean, description: Accept a justified epoch below the source of an attestation that the cluster has signed.}
-        tag: {type: string, description: "The tag that the keys get. A key that the cluster holds with another tag, or with none, is refused."}
+        tag: {type: string, description: "The tag that the keys get. A key that the cluster already has is refused if it has another tag or no tag."}
         check:
           type: array
           items: {$ref: "#/components/schemas/PublicKey"}
@@ -1310,7 +1310,7 @@ components:
           description: >-
             Set while doppelganger protection holds it. A key that is `seen` was live with another signer, and one that is `blocked` is held
             together with such a key.
-        tag: {type: string, description: "Its own tag. The policy's lists may add it to others."}
+        tag: {type: string, description: "The tag that is stored with the key. The policy may also list the key under other tags."}
 
     KeyStatus:
       description: What happened to one key of an import or a deletion.
@@ -1417,7 +1417,7 @@ components:
           description: "What it answered in the last hour; null if the member does not answer."
 
     MemberRows:
-      description: "A member's answer about a hole, with exactly one of these fields."
+      description: "A member's answer when asked for rows that this node lacks, with exactly one of these fields."
       type: object
       properties:
         since: {type: integer}
@@ -1529,7 +1529,7 @@ components:
         applied_index: {type: [integer, "null"], description: Last applied index.}
         snapshot_index: {type: [integer, "null"], description: Last index that a durable snapshot covers.}
         digest: {type: string, description: "State digest after `applied_index`, `0x` hexadecimal (equal on all nodes at equal index)."}
-        keys: {type: integer, description: Validators whose key is held.}
+        keys: {type: integer, description: Validators whose key the cluster has.}
         ready: {type: boolean, description: Whether it can serve.}
         not_ready: {type: [string, "null"], description: "Why not, if not."}
         version: {type: string, description: Version of the binary.}
@@ -1544,14 +1544,14 @@ components:
         agrees_to_nothing:
           type: [string, "null"]
           description: "Why it acknowledges nothing although it answers: it is not admitted yet, or its disk is full."
-        description: {$ref: "#/components/schemas/Description", description: The surrounding process's description.}
+        description: {$ref: "#/components/schemas/Description", description: "The node's keys, certificate, disk and links."}
 
     Number:
       description: "A number, or decimal text as in the Ethereum APIs."
       type: [integer, string]
 
     OutboxLevel:
-      description: How much of its share the outbox takes.
+      description: How much of its allotted disk space the outbox takes.
       type: string
       enum: [fine, half, high, full]
 
@@ -1603,7 +1603,7 @@ components:
         archive: {$ref: "#/components/schemas/Section", description: Whether the archive keeps up.}
         sidecars: {$ref: "#/components/schemas/Section", description: Which nodes the sidecars and balancers reach.}
         backup: {$ref: "#/components/schemas/Section", description: When the last backup was taken.}
-        certificates: {type: array, items: {$ref: "#/components/schemas/CertificateRow"}, description: Those that end first.}
+        certificates: {type: array, items: {$ref: "#/components/schemas/CertificateRow"}, description: The certificates that expire first.}
         elections: {type: array, items: {$ref: "#/components/schemas/Elected"}, description: Newest first.}
         refusals:
           type: array
@@ -1710,7 +1710,7 @@ components:
         rows: {type: integer, description: The number of rows.}
 
     Refusal:
-      description: The last of a series of like sign requests that got no signature.
+      description: The last of a series of similar sign requests that got no signature.
       type: object
       required: [time_ms, node, times, cause, slashable, failed]
       properties:
@@ -1745,7 +1745,7 @@ components:
         message: {type: [string, "null"], description: Why it was kept.}
 
     RepairStatus:
-      description: The status of repairing a hole with rows from other members.
+      description: "The progress of filling a hole, a range of rows that this node lacks, from other members."
       type: object
       required: [after, upto, members]
       properties:
@@ -1778,8 +1778,8 @@ components:
 
     Resume:
       description: >-
-        Lets a restored or paused cluster sign again, corrects its floors, or changes its holds. Without an epoch and `no_other_signer`,
-        blocked keys are watched anew; the body `{}` does only that. A request that would change nothing gets 409.
+        Lets a restored or paused cluster sign again, corrects its floors, or changes its holds. A request that has neither an epoch nor
+        `no_other_signer` has blocked keys watched again. To do only that, send `{}`. A request that would change nothing gets 409.
       type: object
       properties:
         at:
@@ -1866,7 +1866,7 @@ components:
         in_use: {type: string, description: Kind of the sealer in use.}
         master:
           type: [string, "null"]
-          description: "Its master key, named alike by all nodes that have it; null while the node does not know."
+          description: "The name of its master key, which is the same on all nodes that have that key; null while the node does not know."
         error: {type: [string, "null"], description: "What is wrong with that sealer, apart from its data keys."}
         data_keys:
           type: object
@@ -2002,7 +2002,7 @@ components:
       required: [pubkey, held]
       properties:
         pubkey: {type: string, description: The validator.}
-        held: {type: boolean, description: Whether the cluster holds its key.}
+        held: {type: boolean, description: Whether the cluster has its key. This has nothing to do with doppelganger protection's holds.}
         slot: {type: [string, "null"], description: "Greatest block slot, decimal."}
         source_epoch: {type: [string, "null"], description: "Greatest source epoch, decimal."}
         target_epoch: {type: [string, "null"], description: "Greatest target epoch, decimal."}
@@ -2017,14 +2017,14 @@ components:
       properties:
         total: {type: integer, description: Keys that the cluster holds.}
         attesting: {type: integer, description: "Those that attested here within `idle_epochs`."}
-        stopped: {type: integer, description: "Those that attested here, but earlier."}
+        stopped: {type: integer, description: "Those whose last attestation here is older than that."}
         ahead: {type: integer, description: Those whose record lies in the future.}
         unused: {type: integer, description: Those that have not attested here yet.}
         idle_epochs: {type: integer, description: Whole epochs without an attestation that count as idle.}
         idle:
           type: array
           items: {$ref: "#/components/schemas/IdleValidator"}
-          description: "The first few idle ones that the caller may list, those that stopped first."
+          description: "The first few idle validators that the caller may list. Those that have stopped attesting come before the others."
         tags:
           type: array
           items: {$ref: "#/components/schemas/TagCount"}
