@@ -67,7 +67,8 @@ pub(super) fn main(args: PoolArgs) -> CommandResult {
     }
     if pool.tool.is_some() && plan.has_threshold_keys {
         output::line(
-            "With threshold keys, the tool can have exits and deposits signed, but can neither import nor delete a key.",
+            "With threshold keys, the tool can neither import nor delete a key. It can have exits signed, for the \
+             validators in keys.threshold.exits.",
         );
     } else if pool.tool.is_some() && !shared::sets_any(plan, &["keymanager.enabled"])? {
         print_step(

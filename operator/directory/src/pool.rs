@@ -70,5 +70,10 @@ fn check(plan: &Plan, new: &NewPool) -> JobResult<()> {
             "a pool's name has at most {TAG_LENGTH_MAX} characters"
         )));
     }
+    if plan.has_threshold_keys && !new.withdrawal_addresses.is_empty() {
+        return Err(usage(
+            "threshold keys sign no deposits, so leave out --withdrawal-address",
+        ));
+    }
     Ok(())
 }

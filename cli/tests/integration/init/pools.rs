@@ -286,3 +286,17 @@ async fn threshold_keys_keep_their_tags_through_a_repair_and_leave_by_tag() {
     assert_says(&said, &[&first.to_string(), "Any one host can change tags"]);
     assert_says(&site.ends(0, "keys list --dir cluster"), &["2 keys"]);
 }
+
+#[test]
+fn a_pool_of_threshold_keys_promises_no_deposits() {
+    let site = Site::new();
+    site.ends(
+        0,
+        "init --to cluster --network hoodi --threshold --host a,b,c,d",
+    );
+    let pool = format!("init pool --dir cluster vault --fee-recipient {VAULT} --tool stakewise");
+
+    let said = site.ends(2, &format!("{pool} --withdrawal-address {VAULT}"));
+    assert_says(&said, &["leave out --withdrawal-address"]);
+    assert_says(&site.ends(0, &pool), &["keys.threshold.exits"]);
+}
