@@ -65,8 +65,8 @@ pub(super) fn describe_problem(problem: &Problem, job: &Job) -> String {
         }
 
         Problem::OldNodeNotStopped { host, error } => format!(
-            "{host} has had a node of the old cluster, which cannot be stopped: {}. Otherwise make \
-             sure that it never runs again, also in a container, revoke its access to KMS or Vault, \
+            "{host} has had a node of the old cluster, which cannot be stopped: {}. If that host is \
+             gone, make sure that its node never runs again, also in a container, revoke its access to KMS or Vault, \
              and add --switched-off {host}",
             reason_or(error.as_ref(), "none is found there")
         ),
@@ -197,7 +197,8 @@ pub(super) fn describe_problem(problem: &Problem, job: &Job) -> String {
 pub(super) fn describe_warning(warning: &Warning) -> String {
     match warning {
         Warning::OtherVersion { host, version } => format!(
-            "{host} has Consigner {version}. Up to 0.4.0, a node does not look for old nodes that return"
+            "{host} has Consigner {version}, which is not this program's version. The new node runs that version \
+             until you run `consigner apply --package FILE`"
         ),
         Warning::OnlyDeletionsTaken { source, cluster } => format!(
             "Only deletions are taken from {source}, because cluster {cluster} has run later"
