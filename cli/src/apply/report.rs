@@ -89,11 +89,12 @@ pub(super) fn print(summary: &Summary, exit: Exit) {
         (true, false) => "Done in part.",
     };
     lines.push(verdict.to_owned());
+    lines.extend(section("For you to do:", &summary.notes));
+    // Last, so that the end of a log has the reason for exit code 3.
     lines.extend(section(
         "Repeat this command once you have dealt with the rest:",
         &summary.left,
     ));
-    lines.extend(section("For you to do:", &summary.notes));
     output::line(&join_escaped(&lines));
 }
 
