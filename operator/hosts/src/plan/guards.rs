@@ -199,7 +199,7 @@ impl Planner<'_> {
 }
 
 /// Finds a certificate or a revocation list on the machine that was issued after the directory's. A machine
-/// that was set up without `apply` records no revision, so these dates are the only evidence there.
+/// that was set up by 0.4.0 or earlier records no revision, so these dates are the only evidence there.
 fn newer_file<'a>(target: &Target, found: &'a ServiceFacts) -> Option<&'a String> {
     found.texts.keys().find(|name| {
         let installed = last_issued(found.text(name).as_bytes());
