@@ -39,8 +39,8 @@ pub struct ConnectArgs {
     /// Its private key, PEM [env: CONSIGNER_KEY]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// YAML file with endpoint, ca, cert and key; the default profile is not read [env:
-    /// CONSIGNER_PROFILE]
+    /// YAML file with endpoint, ca, cert and key. Unlike other commands, the sidecar has no default
+    /// profile [env: CONSIGNER_PROFILE]
     #[arg(long, value_name = "FILE|NAME")]
     profile: Option<PathBuf>,
     /// Directory of `consigner dev`, instead of the five options above

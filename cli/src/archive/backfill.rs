@@ -14,8 +14,8 @@ use serde_json::json;
 pub(super) struct BackfillArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Record a gap without waiting for unreachable members. Also give it after you have restored a
-    /// database backup that fills an earlier gap, so that the leader continues from that backup
+    /// Record a gap without waiting for unreachable members. If the leader reports a conflict because
+    /// you have restored a database backup, this also makes it export from the end of that backup
     #[arg(long)]
     accept_gap: bool,
 }
