@@ -10,8 +10,8 @@ groups:
           summary: "The disk of {{ $labels.instance }} has reached disk.warn-percent"
           description: >-
             The file system of the data directory has reached `disk.warn-percent`, which is 80 % by default. Nothing is affected yet, but at
-            `disk.stop-percent` the node stops serving. The metric consigner_data_bytes shows which part of the data directory grew. If none
-            did, another program is filling the disk. Enlarge the disk, bring the archive's database back, or set `audit.files-max` or
+            `disk.stop-percent` the node stops serving. The metric consigner_data_bytes shows which part of the data directory grew. If no
+            part grew, another program is filling the disk. Enlarge the disk, bring the archive's database back, or set `audit.files-max` or
             `archive.retention`. Read docs/runbooks/troubleshooting.md#disk-and-memory before you delete anything.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskfillsup
       - alert: ConsignerDiskTooFull
@@ -20,11 +20,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has stopped serving because its disk is too full"
           description: >-
-            The disk has reached `disk.stop-percent`, or has under 32 MiB free. The node is not ready and does not lead, but it still takes
-            part in elections, and stores the leader's entries until 12 MiB are left. If this happens to all nodes, nothing is signed.
-            Enlarge the disk or remove other programs' files. In the data directory, you may delete only `state/aside-*`. The node resumes
-            by itself once the usage is 3 percentage points below the threshold and 64 MiB are free
-            (docs/runbooks/troubleshooting.md#disk-and-memory).
+            The disk has reached `disk.stop-percent` with under 6 GiB free, or has under 32 MiB free at any percentage. The node is not
+            ready and does not lead, but it still takes part in elections, and stores the leader's entries until 12 MiB are left. If all
+            nodes' disks are this full, nothing is signed. Enlarge the disk or remove other programs' files. In the data directory, delete
+            nothing but `state/aside-*`. The node becomes ready by itself once 8 GiB are free, or once the usage is 3 percentage points
+            below `disk.stop-percent` with 64 MiB free (docs/runbooks/troubleshooting.md#disk-and-memory).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdisktoofull
       - alert: ConsignerDiskFullWithinADay
         expr: consigner_disk_level < 2 and predict_linear(consigner_disk_free_bytes[6h], 86400) < 0
@@ -33,9 +33,10 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day at the current rate"
           description: >-
-            At the pace of the last six hours, the disk will be full within 24 hours, and the node stops serving before that. The
-            metric consigner_data_bytes shows which part of the data directory is growing. If none is, another program is writing to
-            the disk. Enlarge the disk. If the archive is growing, run `consigner archive status` and bring its database back.
+            If the disk keeps filling as fast as it did in the last six hours, it will be full within a day. The node stops serving before
+            the disk is completely full. The metric consigner_data_bytes shows which part of the data directory is growing. If no part is
+            growing, another program is writing to the disk. Enlarge the disk. If the archive is growing, run `consigner archive status` and
+            bring the database back.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerdiskfullwithinaday
       - alert: ConsignerLogDoesNotShrink
         # Each segment has 8 MiB; the default of raft.snapshot-bytes allows about 20 of them.
@@ -48,7 +49,7 @@ groups:
             The Raft log has grown to twice its usual maximum. A node shortens the log only after it has safely written a snapshot, so
             snapshots are probably failing. Signing goes on, but the disk fills and the next start takes longer. Check whether SNAPSHOT
             rises in `consigner cluster status --wide`, and fix any disk errors that the node logs. If you have raised
-            `raft.snapshot-bytes`, raise this rule's limit too.
+            `raft.snapshot-bytes`, raise the number of segments in this alert's rule too.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerlogdoesnotshrink
       - alert: ConsignerArchiveLags
         # Without Postgres the rows stay, and there is no state of an export.
@@ -58,7 +59,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} records waiting for the archive, and the backlog is growing"
           description: >-
-            For an hour, over a million entries have been waiting for Postgres, and their number is growing. Signing goes on, but they fill
-            this node's disk. `consigner archive status` says why they are not being exported, and
+            The backlog for Postgres has been above a million entries for an hour, and is growing. Signing goes on, but the backlog fills
+            this node's disk. `consigner archive status` says why the entries are not being exported, and
             docs/runbooks/postgres.md#when-the-database-fails says what to do.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerarchivelags

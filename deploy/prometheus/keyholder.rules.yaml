@@ -10,8 +10,8 @@ groups:
         annotations:
           summary: "The keyholder of {{ $labels.instance }} is down or keeps restarting"
           description: >-
-            The keyholder is the process that holds this node's validator keys, and the node signs nothing while it is down. The node's log
-            says what happened. Check that the keyholder has enough memory, and that its disk works
+            The keyholder is the process that keeps this node's validator keys. The node signs nothing while the keyholder is down. The
+            node's log says what happened. Check that the keyholder has enough memory, and that its disk works
             (docs/runbooks/troubleshooting.md#a-keyholder-is-down-or-hangs).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeyholderdown
       - alert: ConsignerKeyholderStoppedSignature
@@ -21,10 +21,11 @@ groups:
         annotations:
           summary: "The keyholder of {{ $labels.instance }} refused a request that its node had allowed ({{ $labels.reason }})"
           description: >-
-            The keyholder checks each request again before it signs, and it has refused one that the node had allowed. That should never
-            happen: the cluster has lost slashing history, or there is a bug or an intruder. The keyholders of other nodes may still sign
-            the same request, so stop the validator that the node's audit log names. Do not delete the keyholder's watermarks, which are its
-            own record of what it signed. The alert ends when the node restarts. See docs/runbooks/troubleshooting.md#keyholder-refusals.
+            The keyholder checks each request again before it signs, and has refused a request that the node had allowed. Such a refusal
+            should never happen: the cluster has lost slashing history, or there is a bug or an intruder. The keyholders of other nodes
+            might still sign the same request, so stop the validator that the node's audit log names. Do not delete the keyholder's
+            watermarks, which record what the keyholder has signed. The alert ends when the node restarts. See
+            docs/runbooks/troubleshooting.md#keyholder-refusals.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeyholderstoppedsignature
       - alert: ConsignerKeyholderRefusals
         # The second part sees a series that begins with a refusal, as at a node's start.
@@ -52,8 +53,8 @@ groups:
           summary: "The holder {{ $labels.holder }} gave {{ $labels.instance }} a wrong partial signature"
           description: >-
             The host of the named holder is faulty or was broken into. No wrong signature reaches a client, and the other holders sign
-            without it. Reinstall the host, and replace its node with `consigner init node --replaces` and `consigner apply`, which also
-            gives all holders new shares (docs/runbooks/members.md#after-an-intrusion).
+            without this holder. Reinstall the host, and replace its node with `consigner init node --replaces` and `consigner apply`. The
+            replacement also gives all holders new shares (docs/runbooks/members.md#after-an-intrusion).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderanswerswrongly
       - alert: ConsignerHolderLacksShares
         expr: consigner_holder_shares_missing > 0
@@ -64,7 +65,7 @@ groups:
           description: >-
             This host has no usable share of some keys, so those keys tolerate one failed host fewer than planned. If the host is new or has
             lost its shares, run `consigner apply`, which repairs the keys (docs/runbooks/members.md#repair-the-shares). Otherwise
-            `consigner cluster status` says why the host cannot decrypt its shares, or why it refuses attestations.
+            `consigner cluster status` says why the host cannot decrypt its shares, or why its holder refuses attestations.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerholderlacksshares
       - alert: ConsignerImportUnfinished
         # A running import stops each batch for a fraction of a second.
@@ -74,9 +75,10 @@ groups:
         annotations:
           summary: "An unfinished import or repair has left threshold keys on {{ $labels.instance }} without shares"
           description: >-
-            An import or a repair stops each batch of keys before it hands out their new shares, and it was interrupted between these two
-            steps. The stopped keys may sign nothing until you repeat the interrupted command, with the same directory. For keys that the
-            cluster had before the import, `consigner keys repair` with the keystores works too. It repairs the stopped keys first.
+            An import or a repair was interrupted after it had told holders to stop signing with some keys, but before it had delivered the
+            new shares. Those keys might be unable to sign until you repeat the interrupted command. Give the command the same `--dir` as
+            before. For keys that the cluster had before the import, you can instead run `consigner keys repair` with the keystores, which
+            repairs the stopped keys first.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerimportunfinished
       - alert: ConsignerTooFewHolders
         # If no holder has a share, none knows the threshold, which is at least 2.
@@ -91,7 +93,8 @@ groups:
         annotations:
           summary: "Too few holders have all their shares, so threshold keys do not sign"
           description: >-
-            Fewer holders have all their shares than a signature needs. Bring back the missing nodes and keyholders;
-            `consigner cluster status` names them. If an import or a repair was interrupted, repeat that command. If the shares are lost,
-            run `consigner apply` or `consigner keys repair` with the keystores (docs/runbooks/members.md#repair-the-shares).
+            The number of holders that can sign for every key is below the threshold, which is the number that a signature needs. Bring back
+            the nodes and keyholders that `consigner cluster status` shows as missing. If an import or a repair was interrupted, repeat that
+            command. If the shares are lost, run `consigner apply`, or run `consigner keys repair` with the keystores
+            (docs/runbooks/members.md#repair-the-shares).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignertoofewholders

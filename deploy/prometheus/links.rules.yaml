@@ -10,8 +10,8 @@ groups:
           summary: "The round trip from {{ $labels.instance }} to node {{ $labels.node }} takes {{ $value | humanizeDuration }}"
           description: >-
             The round trip between two nodes is above the 300 ms that the cluster's timers are designed for. Signatures that need this link
-            are late, and may fail. `consigner cluster status --wide` shows all round trips. An overloaded CPU lengthens them too. Fix the
-            route, or move the node closer (docs/getting-started/choose.md#distance).
+            are late, and might fail. `consigner cluster status --wide` shows all round trips. An overloaded CPU also lengthens round trips.
+            Fix the route, or move the two nodes closer together (docs/getting-started/choose.md#distance).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerpeertoofar
       - alert: ConsignerPeerLosesProbes
         expr: avg_over_time(consigner_peer_probe_loss_ratio[2m]) > 0.25

@@ -32,11 +32,12 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster_id }} has stopped signing attestations"
           description: >-
-            The cluster was signing attestations and has stopped, although its nodes may be healthy. The alert fires after 2 minutes of
-            silence with 200 or more active validators, after about 4 minutes with 32 or more, and after 14 minutes with fewer. After an
-            outage or a restore, the cause may be a floor or a hold (docs/concepts/doppelganger.md), and `consigner cluster status` says
-            until when. If it names no cause, the requests are not arriving. Check the validator clients, their beacon nodes, the load
-            balancer and all of their certificates. If every validator has exited or moved away, delete the keys to end the alert.
+            The cluster was signing attestations and has stopped, which can happen even if all nodes are healthy. The alert's delay depends
+            on the number of active validators: 2 minutes for 200 or more, about 4 minutes for 32 to 199, and 14 minutes for fewer. After an
+            outage or a restore, the cause might be a floor or a doppelganger hold (docs/concepts/doppelganger.md), and `consigner cluster
+            status` says when signing starts again. If the status names no cause, the requests are not arriving. Check the validator
+            clients, their beacon nodes, the load balancer and all of their certificates. If every validator has exited or moved away,
+            delete the keys to end the alert.
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignersigningstopped
       - alert: ConsignerExitOrDepositSigned
         expr: increase(consigner_sign_requests_total{type=~"VOLUNTARY_EXIT|DEPOSIT",outcome="signed"}[15m]) > 0
@@ -44,9 +45,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has signed a {{ $labels.type }}"
           description: >-
-            A signed exit or deposit cannot be taken back, and whoever holds it can publish it at any time. `consigner audit show` on that
-            node names the client and the key. If this was not planned, revoke the client's access at once with `consigner policy apply
-            --withdraw NAME`, and check who else may sign exits (docs/reference/access.md#policy).
+            A signed exit or deposit cannot be taken back, and whoever has a copy can publish it at any time. `consigner audit show` on this
+            node names the client and the key. If the exit or deposit was not planned, revoke the client's access at once with `consigner
+            policy apply --withdraw NAME`, and check which other clients are allowed to request exits (docs/reference/access.md#policy).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerexitordepositsigned
       - alert: ConsignerKeysDeletedByTool
         expr: increase(consigner_keymanager_deletions_total[15m]) > 0
@@ -54,9 +55,9 @@ groups:
         annotations:
           summary: "A tool has deleted keys through {{ $labels.instance }}"
           description: >-
-            A caller of the key manager API has deleted validator keys, which no longer sign here. `consigner audit show` on that node
-            names the caller and the keys. If this was not planned, withdraw the tool's role with `consigner policy apply --withdraw NAME`,
-            and import the keys again (docs/runbooks/keys.md#keys-that-were-deleted).
+            A tool has deleted validator keys through the key manager API, and the cluster no longer signs with those keys. `consigner audit
+            show` on this node names the tool and the keys. If the deletion was not planned, withdraw the tool's role with `consigner policy
+            apply --withdraw NAME`, and import the keys again (docs/runbooks/keys.md#keys-that-were-deleted).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerkeysdeletedbytool
       - record: consigner:cluster_last_backup_seconds
         # A node forgets its last backup when it restarts.
@@ -72,7 +73,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster_id }} has no backup from the last 26 hours"
           description: >-
-            The cluster holds keys, and no backup has been taken from it for over a day. If most disks were lost now, every key that was
-            added since the last backup would have to be imported again from its keystore. Run `consigner cluster backup`, and repair the
-            job that should do so daily (docs/runbooks/restore.md#back-up).
+            The cluster has keys, and has not been backed up for over a day. If most disks were lost now, every key that was added since the
+            last backup would have to be imported again from its keystore. Run `consigner cluster backup`, and fix the daily backup job
+            (docs/runbooks/restore.md#back-up).
           runbook_url: file:///usr/share/doc/consigner/docs/reference/alerts.md#consignerbackupold
