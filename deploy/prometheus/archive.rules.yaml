@@ -28,7 +28,7 @@ groups:
         expr: increase(consigner_archive_errors_total{class=~"conflict|foreign|behind|hole"}[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The archive does not hold what {{ $labels.instance }} expects ({{ $labels.class }})"
+          summary: "The archive does not contain what {{ $labels.instance }} expects ({{ $labels.class }})"
           description: >-
             The database does not match the cluster. Either rows were altered (`conflict`), or the database belongs to another cluster
             (`foreign`), or the database lacks rows that only an absent member might still have (`behind`, `hole`). Slashing protection does
@@ -74,7 +74,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Archive rows on {{ $labels.instance }} take over half of their share of the disk"
+          summary: "Archive rows on {{ $labels.instance }} fill more than half of the space allowed for them"
           description: >-
             Archive rows fill more than half of the disk space that `archive.outbox-share-percent` allots to them on this node. Nothing is
             lost, and signing goes on. If you use Postgres, `consigner archive status` says why the rows are not being exported; bring the
@@ -84,7 +84,7 @@ groups:
         expr: consigner_outbox_bytes > 0.8 * consigner_outbox_limit_bytes and consigner_outbox_limit_bytes > 0
         labels: {severity: critical}
         annotations:
-          summary: "Archive rows on {{ $labels.instance }} take over 80 % of their share of the disk"
+          summary: "Archive rows on {{ $labels.instance }} fill more than 80 % of the space allowed for them"
           description: >-
             Archive rows fill more than 80 % of the disk space that `archive.outbox-share-percent` allots to them. The node keeps adding
             rows even when that space is used up. Signing goes on until the disk is full, and the disks of all nodes fill at the same pace.

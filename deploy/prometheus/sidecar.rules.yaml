@@ -32,7 +32,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The sidecar {{ $labels.instance }} cannot reach every node"
+          summary: "The sidecar {{ $labels.instance }} cannot reach at least one node"
           description: >-
             For ten minutes, this sidecar has been unable to reach at least one node. The sidecar's validator client depends on the
             remaining nodes, so restarting one of those nodes can cost duties even if the cluster is healthy. `journalctl -u
