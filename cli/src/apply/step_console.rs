@@ -27,7 +27,10 @@ impl StepTerminal {
 
 impl Console for StepTerminal {
     fn tell(&self, event: Event<'_>) {
-        self.terminal.tell(event);
+        // A repair concerns every key, and its summary counts those that went well.
+        if !matches!(event, Event::Imported(outcome) if outcome.is_routine()) {
+            self.terminal.tell(event);
+        }
     }
 
     fn confirm(&self, question: Question<'_>) -> JobResult<()> {
@@ -37,7 +40,10 @@ impl Console for StepTerminal {
 
 impl StepConsole for StepTerminal {
     fn notify(&self, notice: Notice) {
-        notices::notify(notice);
+        // The repair that this notice asks for is a later step of the same run.
+        if !matches!(notice, Notice::HolderLacksShares) {
+            notices::notify(notice);
+        }
     }
 
     fn show(&self, result: StepResult<'_>) {

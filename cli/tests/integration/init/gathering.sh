@@ -40,6 +40,7 @@ leaves_no_batch cluster
 # An earlier copy of the directory still has the file, whose key is gone.
 cp repair-batch cluster/
 ends 0 "1 imported" apply
+if grep -F "$PUBKEY" said; then exit 1; fi
 leaves_no_batch cluster
 sign >repeated.json
 

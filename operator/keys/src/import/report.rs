@@ -36,6 +36,12 @@ pub struct ImportReport {
 }
 
 impl KeyOutcome {
+    /// Whether the cluster has the key now, and nothing about it needs the operator.
+    #[must_use]
+    pub fn is_routine(&self) -> bool {
+        matches!(self.status, "imported" | DUPLICATE) && !self.had_two_signers
+    }
+
     pub const fn failed(origin: String, pubkey: Option<PublicKey>, reason: String) -> Self {
         Self {
             origin,
