@@ -6,7 +6,7 @@ use consigner_rules::clock::SlotClock;
 use consigner_rules::threshold::{HOLDERS, threshold};
 use consigner_status::{HolderStatus, NodeStatus};
 
-pub const REPAIR: &str = "Run `consigner keys repair` with the keystores.";
+pub const REPAIR: &str = "Run `consigner apply`. If it does not manage these hosts, run `consigner keys repair` with the keystores.";
 
 /// A client that asks for all its keys in one loop gives up at the first failure.
 pub const CLIENTS_STOP: &str = "Some validator clients, such as Lodestar and Grandine, stop all their votes until every such key \
@@ -133,7 +133,7 @@ impl HolderHealth {
                 format!("{name} answers with wrong partial signatures"),
                 "Its host is faulty or was broken into. No wrong signature reaches a client"
                     .to_owned(),
-                "Reinstall that host, replace its node, and run `consigner keys repair`.",
+                "Reinstall that host, and replace its node (docs/runbooks/members.md#replace-a-host).",
             );
         }
 
@@ -155,7 +155,7 @@ impl HolderHealth {
                 "too few holders can sign".to_owned(),
                 format!("{available} sign for every key, and {needed} are needed{silent_keys}"),
                 "Bring back the missing nodes and keyholders. If their shares are lost, run \
-                 `consigner keys repair` with the keystores.",
+                 `consigner apply` or `consigner keys repair` with the keystores.",
             );
         }
 
