@@ -9,11 +9,15 @@ use crate::output;
 use consigner_client::job::JobResult;
 use consigner_hosts::{StepConsole, StepResult};
 use consigner_operator_cluster::Notice;
-use consigner_operator_keys::{Console, Event, Question};
+use consigner_operator_keys::{Console, Event, KeyOutcome, Question};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 
 pub(crate) struct StepTerminal {
     terminal: Terminal,
     no_key_found: String,
+    /// The notes on repaired keys that were shown already.
+    notes: RefCell<BTreeSet<String>>,
 }
 
 impl StepTerminal {
@@ -21,16 +25,32 @@ impl StepTerminal {
         Self {
             terminal: Terminal::new(yes, Results::Stderr),
             no_key_found: repair.supply.no_key_found(),
+            notes: RefCell::default(),
+        }
+    }
+
+    /// A repair concerns every key, and its summary counts those that went well. Many share one note, such as
+    /// that they are held, so only the first key with each note gets a line.
+    fn show_first_with_its_note(&self, outcome: &KeyOutcome) {
+        let Some(note) = &outcome.message else {
+            return;
+        };
+        if self.notes.borrow_mut().insert(note.clone()) {
+            self.terminal.tell(Event::Imported(outcome));
+            self.terminal
+                .result("  (further keys with this note are not listed)");
         }
     }
 }
 
 impl Console for StepTerminal {
     fn tell(&self, event: Event<'_>) {
-        // A repair concerns every key, and its summary counts those that went well.
-        if !matches!(event, Event::Imported(outcome) if outcome.is_routine()) {
-            self.terminal.tell(event);
+        if let Event::Imported(outcome) = event
+            && outcome.is_routine()
+        {
+            return self.show_first_with_its_note(outcome);
         }
+        self.terminal.tell(event);
     }
 
     fn confirm(&self, question: Question<'_>) -> JobResult<()> {
@@ -40,7 +60,7 @@ impl Console for StepTerminal {
 
 impl StepConsole for StepTerminal {
     fn notify(&self, notice: Notice) {
-        // The repair that this notice asks for is a later step of the same run.
+        // This notice asks for a repair. The run does that itself, and reports it if shares are still missing.
         if !matches!(notice, Notice::HolderLacksShares) {
             notices::notify(notice);
         }

@@ -176,7 +176,7 @@ fn describe_hosts(status: &Status) -> String {
     overview::join_escaped(&[format!("hosts: {}", hosts.join(", "))])
 }
 
-/// The status as the step of another command shows it. The verdict is enough, if the node gives one.
+/// The status as the step of another command shows it. For a healthy cluster, the verdict is enough.
 pub(crate) fn render_for_stderr(status: &Status) -> String {
     let layout = if std::io::stderr().is_terminal() {
         Layout::Compact
@@ -184,8 +184,8 @@ pub(crate) fn render_for_stderr(status: &Status) -> String {
         Layout::Wide
     };
     match &status.overview {
-        Some(overview) => layout.fit("", overview::render_verdict(overview)),
-        None => render_once(status, layout, time::now_secs().cast_signed()),
+        Some(overview) if is_healthy(status) => layout.fit("", overview::render_verdict(overview)),
+        Some(_) | None => render_once(status, layout, time::now_secs().cast_signed()),
     }
 }
 

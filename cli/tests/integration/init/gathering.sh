@@ -40,7 +40,6 @@ leaves_no_batch cluster
 # An earlier copy of the directory still has the file, whose key is gone.
 cp repair-batch cluster/
 ends 0 "1 imported" apply
-if grep -F "$PUBKEY" said; then exit 1; fi
 leaves_no_batch cluster
 sign >repeated.json
 
@@ -53,7 +52,8 @@ mv $file $file.hidden
 ends 1 "too few shares" apply
 test ! -e machines/10.0.0.5/etc/consigner
 mv $file.hidden $file
-apply
+ends 0 "1 imported" apply
+if grep '^imported' said; then exit 1; fi
 leaves_no_batch cluster
 sign >replaced.json
 
@@ -69,7 +69,7 @@ for n in 1 2 3 5; do ssh 10.0.0.$n systemctl disable --now consigner; done
 rm -r machines/10.0.0.2/lib/consigner/*
 cp repair-batch cluster/
 consigner init restore --dir cluster --to restored
-consigner restore --dir restored --yes
+ends 0 "the hosts' shares: signs from epoch" consigner restore --dir restored --yes
 leaves_no_batch restored
 leaves_no_batch cluster
 sign >restored.json

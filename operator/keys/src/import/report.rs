@@ -36,7 +36,7 @@ pub struct ImportReport {
 }
 
 impl KeyOutcome {
-    /// Whether the cluster has the key now, and nothing about it needs the operator.
+    /// Whether the cluster has the key now, and its history shows no second signer.
     #[must_use]
     pub fn is_routine(&self) -> bool {
         matches!(self.status, "imported" | DUPLICATE) && !self.had_two_signers
